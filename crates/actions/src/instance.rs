@@ -114,17 +114,18 @@ impl Instance {
         }
     }
 
-    /// Returns an instance on an online node as the cluster state shows it, with its assignment as its target.
+    /// Returns an instance as the cluster state shows it, with its assignment as its target.
     pub fn recorded(
         state: &ClusterState,
         graph: &Graph,
         policy: &FailurePolicy,
         spec: &ResourceSpec,
         node: &NodeName,
+        presence: Presence,
     ) -> Instance {
         let id = &spec.id;
         if state.active_flag(id, node).is_none() {
-            return Instance::stopped(node);
+            return Instance { presence, ..Instance::stopped(node) };
         }
 
         let is_assigned = state.assignment_for(id, node).is_some();
@@ -137,8 +138,8 @@ impl Instance {
         };
 
         // A node that shuts down also stops its unmanaged resources.
-        let is_managed =
-            is_managed(state, graph, spec, node) || (!is_assigned && reported == Some(&ResourceState::Stale));
+        let is_given_up = presence == Presence::Leaving || reported == Some(&ResourceState::Stale);
+        let is_managed = is_managed(state, graph, spec, node) || (!is_assigned && is_given_up);
 
         let phase = match reported {
             Some(ResourceState::Started) if state.nodes.get(node).is_some_and(|node| node.has_probed) => Phase::Running,
@@ -165,6 +166,7 @@ impl Instance {
         };
 
         Instance {
+            presence,
             phase,
             is_wanted: is_assigned,
             is_assigned,
@@ -175,6 +177,13 @@ impl Instance {
             has_failed: matches!(reported, Some(ResourceState::Failed | ResourceState::Unknown)),
             is_migrating: state.migrations.get(id).is_some_and(Migration::is_in_progress),
             ..Instance::stopped(node)
+        }
+    }
+
+    /// Lets a running promotion continue although its role was removed, because it will take over another role of its clone.
+    pub fn retain_promotion(&mut self) {
+        if self.phase == Phase::Running {
+            self.stop_cause = None;
         }
     }
 

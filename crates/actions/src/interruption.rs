@@ -20,13 +20,14 @@ pub(crate) struct Interruption {
     pub by_node: bool,
     /// True if the planner must withdraw the instance.
     pub by_planner: bool,
-    /// True if a restart in place is among the causes.
-    pub is_restart: bool,
+    /// True if a node has decided the stop, as for a restart in place. The planner then withdraws the dependents on other nodes
+    /// only afterwards.
+    pub is_unplanned: bool,
 }
 
 impl Interruption {
-    pub(crate) const NONE: Interruption = Interruption { by_node: false, by_planner: false, is_restart: false };
-    const RESTART: Interruption = Interruption { by_node: true, by_planner: false, is_restart: true };
+    pub(crate) const NONE: Interruption = Interruption { by_node: false, by_planner: false, is_unplanned: false };
+    const RESTART: Interruption = Interruption { by_node: true, by_planner: false, is_unplanned: true };
 
     pub(crate) fn is_some(self) -> bool {
         self.by_node || self.by_planner
@@ -37,7 +38,7 @@ impl BitOrAssign for Interruption {
     fn bitor_assign(&mut self, other: Interruption) {
         self.by_node |= other.by_node;
         self.by_planner |= other.by_planner;
-        self.is_restart |= other.is_restart;
+        self.is_unplanned |= other.is_unplanned;
     }
 }
 
@@ -150,11 +151,11 @@ impl Solver<'_> {
                 .map(|slot| &self.slots[slot])
                 .any(|slot| slot.is_restarting() && !is_younger(slot));
 
-        let (mut local, mut is_restart) = (Interruption::NONE, false);
+        let (mut local, mut is_unplanned) = (Interruption::NONE, false);
         let (mut is_served, mut restarts_here, mut is_active_elsewhere) = (false, false, false);
         for provider in self.providers(need, node).map(|provider| &self.slots[provider]) {
             is_served |= provider.serves_dependents() && !(has_older_restart && is_younger(provider));
-            is_restart |= provider.effect.is_restart;
+            is_unplanned |= provider.effect.is_unplanned;
             if provider.instance.node == *node {
                 local |= provider.effect;
                 restarts_here |= provider.is_restarting() && need.choice.is_none();
@@ -166,14 +167,15 @@ impl Solver<'_> {
             return None;
         }
 
-        // An executor does not know the planner's targets. It predicts only the stops that a restart causes.
-        let is_known = is_restart || self.topology.observer.is_none();
+        // An executor does not know the planner's targets. It predicts only the consequences of unplanned stops.
+        let is_known = is_unplanned || self.topology.observer.is_none();
         let by_planner = local.by_planner || (!is_served && (is_active_elsewhere || !local.by_node));
-        Some(Interruption { by_node: local.by_node, by_planner: by_planner && is_known, is_restart })
+        Some(Interruption { by_node: local.by_node, by_planner: by_planner && is_known, is_unplanned })
     }
 
     fn derive_effects(&mut self, index: usize) {
         let (is_local, is_pinned) = (self.is_local(index), self.resource_of(index).is_pinned);
+        let is_removed = self.resource_of(index).group.is_none();
         let slot = &mut self.slots[index];
         let instance = slot.instance;
 
@@ -202,10 +204,13 @@ impl Solver<'_> {
             Some(StopCause::Placement)
                 if !matches!(instance.phase, Phase::Stopped | Phase::Unknown) && !instance.is_migrating =>
             {
-                effect |= Interruption { by_node: is_local, by_planner: !is_local, is_restart: false };
+                effect |= Interruption { by_node: is_local, by_planner: !is_local, is_unplanned: false };
             }
             _ => {}
         }
+        // The planner has released neither the stop of a removed resource, nor that of an instance which is still wanted.
+        effect.is_unplanned |=
+            is_local && effect.by_node && (is_removed || (instance.is_wanted && instance.is_active()));
         slot.effect = effect;
     }
 

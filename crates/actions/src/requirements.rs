@@ -266,7 +266,8 @@ impl Solver<'_> {
     }
 
     /// Returns the promotions that must end before the one in `slot` may begin. Two roles on one node would act on the same
-    /// process. After an adoption or a change, more instances may be promoted than there are roles.
+    /// process. After an adoption or a change, more instances may be promoted than there are roles. A retained promotion on
+    /// the same node does not end, but takes this role over.
     fn blocking_promotions(&self, slot: usize) -> Vec<usize> {
         let (own, vertex) = (&self.slots[slot], self.topology.vertex_of(self.slots[slot].resource));
         let roles = vertex.resources.iter().filter(|_| vertex.instances.is_some());
@@ -277,8 +278,11 @@ impl Solver<'_> {
         let is_full = active.len() >= limit && !own.instance.is_assigned;
         active.retain(|other| {
             let other = &self.slots[*other];
-            other.instance.node == own.instance.node
-                || (is_full && other.resource != own.resource && !other.instance.is_wanted)
+            let is_retained = other.stop.is_none() && other.instance.control == Control::Managed;
+            match other.instance.node == own.instance.node {
+                true => !is_retained || other.instance.is_assigned || self.is_local(slot),
+                false => is_full && other.resource != own.resource && !other.instance.is_wanted && !is_retained,
+            }
         });
         active
     }
@@ -296,7 +300,14 @@ impl Solver<'_> {
             return;
         }
 
-        let mut starting: Vec<usize> = providers().filter(will_start).collect();
+        // A running provider is up again as soon as the earlier members of its group are.
+        let awaited = |slot: usize| match &self.slots[slot] {
+            Slot { start: None, stop: None, instance, .. } if instance.phase == Phase::Running => {
+                self.wait_for_earlier_member(slot)?.slot
+            }
+            _ => Some(slot),
+        };
+        let mut starting: Vec<usize> = providers().filter_map(awaited).filter(will_start).collect();
         starting.sort_by_key(|slot| self.slots[*slot].instance.node != *node);
         let is_stuck_here = providers().filter(is_restarting_here).any(|slot| !will_start(&slot));
         if is_stuck_here || running + starting.len() < need.count {

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_cib::{AttributeChange, AttributeOwner, ClusterState, Entry, Rejection, Report};
 use hearth_config::Config;
-use hearth_executor::{Executor, ExecutorInput, ExecutorOutput, Permissions};
+use hearth_executor::{Executor, ExecutorInput, ExecutorOutput, Permissions, PlannerIntentions};
 use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
 use hearth_scheduler::{IncrementalPlanner, LiveView, promotion_score};
 use hearth_types::{
@@ -252,6 +252,13 @@ impl<'a> VirtualCluster<'a> {
             graph: self.view.model.graph.clone(),
             digest: self.cluster_state.digest,
         });
+        self.broadcast_cluster_state();
+    }
+
+    fn broadcast_cluster_state(&mut self) {
+        let retained_promotions = hearth_scheduler::retained_promotions(&self.cluster_state, || self.view.clone());
+        let leaving = self.view.leaving.clone();
+        self.broadcast(&ExecutorInput::Intentions(PlannerIntentions { leaving, retained_promotions }));
         self.broadcast(&ExecutorInput::ClusterStateChanged(&self.cluster_state.clone()));
     }
 
@@ -294,7 +301,7 @@ impl<'a> VirtualCluster<'a> {
             }
 
             self.fence_after_failures();
-            self.broadcast(&ExecutorInput::ClusterStateChanged(&self.cluster_state.clone()));
+            self.broadcast_cluster_state();
 
             if !self.is_planning {
                 continue;

@@ -15,7 +15,7 @@ use crate::outbox::local_member;
 pub(crate) enum ResourceIntent {
     /// The resource should run.
     Run,
-    /// The lease has ended. The resource may keep running, but is not started.
+    /// The resource may keep running, but is not started. The lease has ended, or a promotion is waiting for another role.
     Keep,
     /// The resource should stop.
     Stop,
@@ -72,6 +72,7 @@ impl Executor {
             (false, true) if self.awaits_adoption(resource) || self.is_unassigned_found_address(resource) => {
                 ResourceIntent::HandsOff
             }
+            (false, true) if self.is_promotion_retained(resource) => ResourceIntent::Keep,
             (false, _) => ResourceIntent::Stop,
             (true, true) if self.is_banned_by_check(resource) => ResourceIntent::Stop,
             (true, true) => ResourceIntent::Run,

@@ -19,7 +19,7 @@ use crate::outbox::{ReportOutbox, local_member};
 use crate::started::StartedResourceList;
 use crate::{
     ExecutorInput, ExecutorOutput, ExecutorPolicy, ExecutorTimer, LocalState, NodeContext, OutgoingReport, Permissions,
-    ResourceEvent, ResourceEventKind, StartedResource, UnclearedFailure, UnmetCheck,
+    PlannerIntentions, ResourceEvent, ResourceEventKind, StartedResource, UnclearedFailure, UnmetCheck,
 };
 
 /// The time that the planner gets to revise late decisions, after the nodes have sent it their current facts.
@@ -52,6 +52,8 @@ pub struct Executor {
     /// peers are assumed to respond.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) peers: Option<BTreeMap<NodeName, Incarnation>>,
+    #[serde(default, skip_serializing_if = "crate::local::is_default")]
+    pub(crate) intentions: PlannerIntentions,
     /// The groups whose `needs::` checks do not all pass on this node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) unmet_checks: BTreeMap<GroupId, UnmetCheck>,
@@ -138,6 +140,7 @@ impl Executor {
             configured_graph: Default::default(),
             context: NodeContext::default(),
             peers: None,
+            intentions: PlannerIntentions::default(),
             unmet_checks: BTreeMap::new(),
             node_in_maintenance: false,
             revision_ends_at: Timestamp::ZERO,
@@ -245,6 +248,13 @@ impl Executor {
                     self.next_deadline = self.earliest_deadline();
                     return false;
                 }
+            }
+            ExecutorInput::Intentions(intentions) => {
+                if intentions != self.intentions {
+                    self.intentions = intentions;
+                    self.index.mark_remote_instances_dirty();
+                }
+                return false;
             }
             ExecutorInput::UnmetChecks(unmet) => self.set_unmet_checks(unmet),
             ExecutorInput::Peers(peers) => {

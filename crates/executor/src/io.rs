@@ -69,6 +69,15 @@ pub struct NodeContext {
     pub is_adopting: bool,
 }
 
+/// The facts that tell whether an active resource without an assignment will be stopped.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlannerIntentions {
+    /// The nodes that are shutting down, and therefore stop their unmanaged resources too.
+    pub leaving: BTreeSet<NodeName>,
+    /// The removed roles whose instances stay promoted, because they will get another role of their clone.
+    pub retained_promotions: BTreeSet<ResourceId>,
+}
+
 /// The reason why this node does not satisfy the `needs::` checks of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UnmetCheck {
@@ -144,6 +153,8 @@ pub enum ExecutorInput<'a> {
     },
     /// The circumstances of this node.
     Context(NodeContext),
+    /// The planner's intentions for the cluster state that follows. They take effect together with that state.
+    Intentions(PlannerIntentions),
     /// The groups whose `needs::` checks do not all pass on this node.
     UnmetChecks(BTreeMap<GroupId, UnmetCheck>),
     /// The peers that can respond to a change of the cluster state, each with its incarnation. Until this input is

@@ -56,6 +56,7 @@ mod table;
 pub use executor::Executor;
 pub use io::{
     AddressChange, ExecutorInput, ExecutorOutput, ExecutorPolicy, ExecutorTimer, LocalState, NodeContext,
-    OutgoingReport, Permissions, ResourceEvent, ResourceEventKind, StartedResource, UnclearedFailure, UnmetCheck,
+    OutgoingReport, Permissions, PlannerIntentions, ResourceEvent, ResourceEventKind, StartedResource,
+    UnclearedFailure, UnmetCheck,
 };
 pub use started::StartedResourceList;

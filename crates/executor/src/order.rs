@@ -139,6 +139,8 @@ impl Executor {
         match intent {
             ResourceIntent::Stop if resource.restarting && phase == Phase::Stopped => Some(StopCause::Failure),
             ResourceIntent::Stop => Some(StopCause::Placement),
+            // A removed resource normally stops once the new files have arrived, and its predecessors must wait for that.
+            ResourceIntent::HandsOff if self.context.awaits_files && !resource.in_model => Some(StopCause::Undecided),
             ResourceIntent::HandsOff => {
                 let is_stopped_by_hand =
                     phase == Phase::Stopped && self.management_mode(resource) == Management::Unmanaged;
@@ -161,16 +163,19 @@ impl Executor {
     }
 
     fn remote_instance(&self, state: &ClusterState, resource: &LocalResource, node: &NodeName) -> Instance {
-        let mut instance = Instance::recorded(state, &self.graph, &self.failure_policy, &resource.spec, node);
+        let presence = match self.is_peer_responsive(node) {
+            false => Presence::Silent,
+            true if state.wire_version < OVERRIDES_WIRE_VERSION => Presence::Uncoordinated,
+            true if self.intentions.leaving.contains(node) => Presence::Leaving,
+            true => Presence::Online,
+        };
+        let mut instance = Instance::recorded(state, &self.graph, &self.failure_policy, &resource.spec, node, presence);
         if instance.phase == Phase::Running && !self.has_current_reports(state, node) {
             instance.phase = Phase::Unknown;
         }
-
-        instance.presence = match self.is_peer_responsive(node) {
-            false => Presence::Silent,
-            true if state.wire_version < OVERRIDES_WIRE_VERSION => Presence::Uncoordinated,
-            true => Presence::Online,
-        };
+        if self.intentions.retained_promotions.contains(&resource.spec.id) {
+            instance.retain_promotion();
+        }
         instance
     }
 

@@ -1,7 +1,7 @@
 //! Queues reports until the cluster state shows them.
 
 use alloc::collections::{BTreeSet, VecDeque};
-use hearth_cib::{ClusterState, NodeState, ReportKind};
+use hearth_cib::{ActionForecast, ClusterState, NodeState, ReportKind};
 use hearth_types::{AssignmentId, Incarnation, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
@@ -72,6 +72,9 @@ impl ReportOutbox {
             return &[];
         }
         let from = self.sent_count;
+        // The DC plans after each report. When it learns of a failure, it must already know which stops that has caused here.
+        let is_warning = |report: &OutgoingReport| report.kind == ReportKind::Outlook(Some(ActionForecast::MayRestart));
+        self.reports.make_contiguous()[from..].sort_by_key(|report| !is_warning(report));
         for report in self.reports.iter_mut().skip(from) {
             self.last_number += 1;
             report.number = self.last_number;

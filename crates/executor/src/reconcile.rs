@@ -48,6 +48,7 @@ impl Executor {
 
         let ids = self.take_changed_resources(now);
         ids.iter().for_each(|id| self.skip_forbidden_probe(id));
+        ids.iter().for_each(|id| self.transfer_promotion(id));
         let mut evaluation = self.resolve_intents(ids);
         let ids = evaluation.ids();
         for id in &ids {

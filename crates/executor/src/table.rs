@@ -154,8 +154,8 @@ fn is_covered_by_table(input: &ExecutorInput<'_>) -> bool {
         ExecutorInput::UnmetChecks(_) => false,
         // Address conflicts and changes of the responsive peers only delay a start.
         ExecutorInput::ConflictingAddresses(_) | ExecutorInput::Peers(_) => false,
-        // This input only delays a stop.
-        ExecutorInput::LateDecisions => false,
+        // These inputs only delay a stop.
+        ExecutorInput::LateDecisions | ExecutorInput::Intentions(_) => false,
         // Notifications concern only clones with `notify`.
         ExecutorInput::InstancesNotified { .. } => false,
         // These inputs come from the configuration, or set up the initial state.

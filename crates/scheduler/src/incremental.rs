@@ -147,10 +147,17 @@ impl IncrementalPlanner {
     /// placement depends on none of them.
     fn is_placement_valid(&self, state: &ClusterState, view: &LiveView, affected: &BTreeSet<GroupId>) -> bool {
         let Some((previous, _)) = &self.inputs else { return false };
+        // A provisional placement ends if the awaited instance can no longer start.
+        let component_of = |id: &GroupId| self.actions.component_of(&state.model.group(id)?.resources[0].id);
+        let awaited = self.targets.values().filter_map(|target| target.awaited_instance.as_ref());
+        let provisional: BTreeSet<Option<usize>> = awaited.map(component_of).collect();
+
         let affects_placement = |id: &GroupId| {
             let mut members = state.model.group(id).into_iter().flat_map(|group| &group.resources);
             self.targets.get(id).is_some_and(|target| {
-                target.is_promotable || members.any(|member| view.model.graph.needs_predecessor_only_to_start(member))
+                target.is_promotable
+                    || provisional.contains(&component_of(id))
+                    || members.any(|member| view.model.graph.needs_predecessor_only_to_start(member))
             })
         };
         state.assignments == previous.assignments

@@ -42,6 +42,7 @@ pub use incremental::{ComputedPlacement, IncrementalPlanner};
 pub use obstacles::DEFAULT_FAILURE_THRESHOLD;
 pub use provider::{ProviderStatus, is_provider_overdue, provider_attribute};
 pub use steps::destination::{Destination, DestinationBlocker, destinations};
+pub use steps::roles::retained_promotions;
 pub use targets::Demand;
 pub use targets::confined::confined_groups;
 pub use targets::facts::promotion_score;

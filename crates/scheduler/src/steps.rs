@@ -9,6 +9,7 @@ mod limit;
 mod messages;
 mod moves;
 mod order;
+pub(crate) mod roles;
 mod unmanaged;
 
 use alloc::borrow::Cow;
@@ -101,7 +102,10 @@ impl<'a> Planner<'a> {
             self.targets = Arc::new(compute_targets(&self.cluster_state, self.view, None).0);
             self.actions = Arc::new(self.new_action_graph());
         }
+        self.describe_nodes();
+    }
 
+    fn describe_nodes(&mut self) {
         let mut groups: BTreeMap<&NodeName, usize> = BTreeMap::new();
         // Only groups that resources.crm does not place are balanced by the number of groups.
         if self.targets.len() < self.cluster_state.model.groups.len() {

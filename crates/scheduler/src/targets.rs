@@ -4,11 +4,13 @@ pub(crate) mod confined;
 mod demand;
 pub(crate) mod facts;
 mod failures;
+mod provisional;
 mod tiers;
 mod transition;
 
 use crate::eligible::{NodeTier, TierDeficit};
 use crate::score::UnitPlacement;
+use crate::steps::roles::removed_roles;
 use crate::{Cause, LiveView};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -44,6 +46,8 @@ pub(crate) struct GroupTarget {
     pub(crate) allows_migration: bool,
     /// True for the instances and roles of a promotable clone, whose reports influence where it is promoted.
     pub(crate) is_promotable: bool,
+    /// For a promoted role, the starting instance whose promotion score the placement is waiting for.
+    pub(crate) awaited_instance: Option<GroupId>,
 }
 
 impl GroupTarget {
@@ -76,19 +80,21 @@ pub(crate) fn compute_targets(
     view: &LiveView,
     earlier: Option<&PlacementTransition>,
 ) -> (Targets, Option<PlacementTransition>) {
-    let mut targets = Targets::new();
     if view.model.rules.is_empty() {
-        return (targets, None);
+        return (Targets::new(), None);
     }
 
-    let groups = PlacementContext::new(state, view);
-    let (placements, transition) = groups.place(earlier);
-    for (unit, placement) in groups.model.units.iter().zip(placements).filter(|(unit, _)| !unit.is_fence_device()) {
-        groups.add_targets(unit, placement, &mut targets);
-    }
+    // Every node decides which promotions are retained, and only the DC knows the transition. If they disagreed, an instance
+    // would stay promoted beyond `promoted-max`.
+    let earlier = earlier.filter(|_| removed_roles(state).next().is_none());
+    let context = PlacementContext::new(state, view);
+    let scored = context.targets(earlier);
+    context.provisional_targets(&scored, earlier).unwrap_or(scored)
+}
 
-    groups.add_tiers(&mut targets);
-    (targets, transition)
+/// Returns the targets that follow from the present promotion scores, even if some are still missing.
+pub(crate) fn predict_targets(state: &ClusterState, view: &LiveView) -> Targets {
+    if view.model.rules.is_empty() { Targets::new() } else { PlacementContext::new(state, view).targets(None).0 }
 }
 
 /// A member count that means all members of a group.
@@ -107,6 +113,15 @@ pub(crate) fn permitted_members(state: &ClusterState, group: &GroupSpec) -> usiz
 }
 
 impl PlacementContext<'_> {
+    fn targets(&self, earlier: Option<&PlacementTransition>) -> (Targets, Option<PlacementTransition>) {
+        let (mut targets, (placements, transition)) = (Targets::new(), self.place(earlier));
+        for (unit, placement) in self.model.units.iter().zip(placements).filter(|(unit, _)| !unit.is_fence_device()) {
+            self.add_targets(unit, placement, &mut targets);
+        }
+        self.add_tiers(&mut targets);
+        (targets, transition)
+    }
+
     /// Returns the target of a group on a node, where the placement runs `placed` members of its unit.
     fn target_on_node(
         &self,
@@ -182,8 +197,7 @@ impl PlacementContext<'_> {
             targets.insert(id.clone(), GroupTarget { is_promotable, ..target });
         }
 
-        // A promoted role stays on its node if the placement promotes an instance there. An adoption can put two roles
-        // on one node, in which case the first one stays.
+        // A promoted role stays on its node if the placement promotes an instance there.
         let mut free = placement.promoted.clone();
         let mut keep = |role: &GroupId| {
             let node = self.node_of(role)?;

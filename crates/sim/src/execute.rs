@@ -2,6 +2,7 @@
 
 use crate::agent::{self, AgentFault, PlannedOutcome, RunningOp};
 use crate::check::Observation;
+use crate::crm::JournalFact;
 use crate::crm::service::is_service;
 use crate::kernel::ActiveResource;
 use crate::layout::{ms, us};
@@ -96,6 +97,7 @@ impl Simulator {
                 host.absent_since = Some(now);
                 host.discard_daemon();
                 self.close_watchdog(node);
+                self.append_journal(JournalFact::DaemonExited(node));
             }
             Output::InstallVersion { version, base } => self.begin_installation(node, version, base),
             // `execute_duty` and `offer` have handled these.

@@ -123,6 +123,38 @@ fn wait_until_promoted(testbed: &Testbed, name: &str) {
     testbed.wait_until_served_by(name, now());
 }
 
+/// Harm: the end of a period with two primaries interrupts the one that remains.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn lowering_promoted_max_does_not_demote_the_remaining_primary() {
+    let crm =
+        |max: usize| format!("primitive db ocf:lab:state op monitor interval=1s\nms dbs db meta promoted-max={max}\n");
+    let testbed = Testbed::new(&["a", "b"], ConfigFiles { crm: Some(crm(2)), ..ConfigFiles::default() }, ECHO_PORT);
+    start_all_with_agent(&testbed, "state", PROMOTABLE_AGENT_SCRIPT);
+    let holder = |status: &hearth_control::Status, role: &str| {
+        status.groups.iter().find(|group| group.id == role && group.state == "started")?.node.clone()
+    };
+    let status = testbed.wait_for_status("a", "both nodes are promoted", |status| {
+        holder(status, "dbs:promoted").is_some() && holder(status, "dbs:promoted2").is_some()
+    });
+    let (demoted, kept) = (holder(&status, "dbs:promoted").unwrap(), holder(&status, "dbs:promoted2").unwrap());
+
+    let lowered = crm(1) + &format!("location keep dbs role=Promoted 100: {kept}\n");
+    std::fs::write(testbed.cluster.lab.host_dir("a").join("ha.d/lowered.crm"), lowered).unwrap();
+    testbed.run_command("a", &["configure", "load", "--yes", "-d", "/mnt/ha.d", "/mnt/ha.d/lowered.crm"]);
+    testbed.wait_for_status("a", "the preferred node has the only role", |status| {
+        holder(status, "dbs:promoted").as_ref() == Some(&kept)
+    });
+
+    let calls = |name: &str| {
+        let pid = testbed.cluster.lab.host(name).unwrap().pid();
+        let heard = std::fs::read_to_string(format!("/proc/{pid}/root/run/db.heard")).unwrap();
+        heard.lines().filter_map(|line| line.split(' ').next()).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(calls(&kept), "promote");
+    assert_eq!(calls(&demoted), "promote demote");
+}
+
 /// R-TAKE-3, R-TAKE-5: the old primary is demoted before the new one is promoted, and the address follows.
 #[test]
 #[ignore = "needs root: ./run test"]

@@ -40,6 +40,7 @@ fn instance(node: &str, words: &[&str]) -> Instance {
             "starting" => instance.phase = Phase::Starting,
             "failed" => (instance.phase, instance.stop_cause) = (Phase::Failed, Some(StopCause::Failure)),
             "changed" => instance.stop_cause = Some(StopCause::Change),
+            "undecided" => instance.stop_cause = Some(StopCause::Undecided),
             "unwanted" => (instance.is_wanted, instance.stop_cause) = (false, Some(StopCause::Placement)),
             "withdrawn" => instance.is_assigned = false,
             "unmanaged" => (instance.control, instance.stop_cause) = (Control::Unmanaged, None),

@@ -117,6 +117,10 @@ pub(crate) fn request_leave(
     // node's assignments endlessly.
     let dc_must_know = has_assignments && cluster.is_majority_mode() && cluster.has_quorum() && !cluster.is_dc();
     if (follows_plan || dc_must_know) && now.since(shutdown.requested_at) >= repeat {
+        // Orders between nodes depend on which nodes are leaving, and so does the first plan of the next DC.
+        if shutdown.requested_at == Timestamp::ZERO && cluster.is_majority_mode() && !cluster.rules().is_empty() {
+            cluster.other_nodes().for_each(|peer| agreement.send_to(cluster, peer, &PeerMessage::WantsToLeave));
+        }
         shutdown.requested_at = now;
         if let Some(peer) = cluster.pair_peer().filter(|_| cluster.is_dc()) {
             // The peer decides alone as soon as this node gives up its vote, and must know by then that it is leaving.

@@ -5,11 +5,11 @@ use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::effects::event::Severity;
 use hearth_cib::{ClusterState, PlacementKind, ResourceState};
-use hearth_model::graph::{MAINTENANCE_ATTRIBUTE, Management};
+use hearth_model::graph::{MAINTENANCE_ATTRIBUTE, Management, Vertex};
 use hearth_types::{GroupId, GroupSpec, Incarnation, NodeName, ResourceSpec, Timestamp};
 use hearth_wire::Heartbeat;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The progress of this node's adoption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +67,15 @@ pub(crate) enum AdoptionStep {
 /// Returns true if a node has reported that a resource is running.
 pub(crate) fn is_found_running(state: &ClusterState, member: &ResourceSpec, node: &NodeName) -> bool {
     state.active_flag(&member.id, node).is_some() && state.is_started(&member.id, node)
+}
+
+/// Returns true if `member` is a promoted role whose clone has at least as many roles as there are nodes that hold one.
+fn has_role_for_each_primary(state: &ClusterState, member: &ResourceSpec) -> bool {
+    let vertex = Vertex::from_spec(member);
+    let roles = || state.model.instances(&vertex).map(|(group, _)| group);
+    let active = roles().flat_map(|role| &role.resources).flat_map(|spec| state.active_nodes(&spec.id));
+    let assigned = roles().filter_map(|role| Some(&state.assignments.get(&role.id)?.node));
+    vertex.promoted && active.chain(assigned).collect::<BTreeSet<_>>().len() <= roles().count()
 }
 
 /// Returns true if a group is pinned to the node on which it was adopted.
@@ -140,6 +149,10 @@ impl Cluster {
             for other in state.active_nodes(&member.id).filter(|other| *other != node) {
                 let will_stop = match state.states.get(&(member.id.clone(), other.clone())) {
                     None | Some(ResourceState::Stopped) => true,
+                    // One of the two primaries will take another role.
+                    Some(ResourceState::Started) if assigned.is_none() && has_role_for_each_primary(state, member) => {
+                        self.adopting_nodes().any(|adopting| adopting == other)
+                    }
                     Some(ResourceState::Started | ResourceState::Stale) => {
                         self.graph().is_empty()
                             && state.serving_node(group) == Some(node)

@@ -123,6 +123,17 @@ impl Node {
         attributes.set_local_attribute(cluster, now, LOCAL_SETTINGS_ATTRIBUTE, local_settings(cluster, state));
     }
 
+    /// Prepares the executor for `state`, whose assignments alone do not show what will be stopped.
+    fn send_intentions(&mut self, now: Timestamp, state: &hearth_cib::ClusterState) {
+        let mut intentions = hearth_executor::PlannerIntentions::default();
+        if !self.cluster.graph().is_empty() {
+            intentions.leaving.clone_from(self.cluster.leaving());
+            intentions.retained_promotions =
+                hearth_scheduler::retained_promotions(state, || self.dc.live_view(&self.cluster));
+        }
+        self.send_to_executor(now, ExecutorInput::Intentions(intentions));
+    }
+
     /// Passes all changes since the last call to the executor, and runs the operations that are due.
     pub(super) fn run_executor(&mut self, now: Timestamp) {
         let policy = self.cluster.failure_policy();
@@ -166,6 +177,7 @@ impl Node {
             };
             if let Some(state) = state {
                 self.resources.notify_implied_stops(&self.cluster, &state, now);
+                self.send_intentions(now, &state);
                 self.send_to_executor(now, ExecutorInput::ClusterStateChanged(&state));
             }
         }
@@ -341,6 +353,10 @@ impl Node {
 
         let (cluster, fx) = (&mut self.cluster, &mut self.fx);
         finish_shutdown(&mut self.lease, cluster, &self.resources, fx, now, &leaving, &mut shutdown);
+        if shutdown.resources_stopped && leaving.follows_plan {
+            // A start that is still waiting must not begin now, or its service would outlive the daemon.
+            self.send_to_executor(now, ExecutorInput::StopEverything);
+        }
         self.cluster.update_shutdown(shutdown);
     }
 

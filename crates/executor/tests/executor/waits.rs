@@ -52,11 +52,19 @@ fn an_address_returns_only_after_a_later_member_has_stopped() {
 #[test]
 fn a_promotion_waits_for_the_demotion_of_another_role() {
     let mut fixture = running_with_graph(&["disk@a", "disk:promoted", "disk:promoted2"], 2, "");
+    fixture.unassign("disk:promoted");
+    fixture.assign("disk:promoted2");
+    assert_eq!(fixture.pending_ops(), ["stop disk:promoted"]);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop disk:promoted", "start disk:promoted2"]);
+}
+
+#[test]
+fn a_promotion_continues_under_another_role_without_a_demotion() {
+    let mut fixture = running_with_graph(&["disk@a", "disk:promoted", "disk:promoted2"], 2, "");
     fixture.assign("disk:promoted2");
     assert_eq!(fixture.pending_ops(), [""; 0]);
     fixture.unassign("disk:promoted");
-    assert_eq!(fixture.pending_ops(), ["stop disk:promoted"]);
-    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop disk:promoted", "start disk:promoted2"]);
+    assert_eq!(fixture.pending_ops(), ["monitor disk:promoted2"]);
 }
 
 #[test]

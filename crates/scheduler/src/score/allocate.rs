@@ -39,6 +39,8 @@ pub(crate) struct PlacementFacts {
     pub(crate) promotion_ranks: BTreeMap<(usize, usize), (usize, bool)>,
     /// The clones whose promotion scores choose only the roles, and not the nodes of the instances.
     pub(crate) role_only_clones: Vec<usize>,
+    /// The clones that may be promoted only on certain nodes. Each node has true if its instance needs no promotion score.
+    pub(crate) kept_promotions: BTreeMap<usize, BTreeMap<usize, bool>>,
 }
 
 /// The cause of a change to a node's score.
@@ -381,7 +383,8 @@ impl<'a> Allocator<'a> {
             return Some(node);
         }
 
-        let stays = current.filter(|node| row[best] > 0 && row[*node] == row[best]);
+        let is_provisional = !self.facts.kept_promotions.is_empty();
+        let stays = current.filter(|node| (row[best] > 0 || is_provisional) && row[*node] == row[best]);
         Some(stays.unwrap_or(best))
     }
 

@@ -56,6 +56,7 @@ impl<'a> ScoringEngine<'a> {
             outranked,
             promotion_ranks,
             role_only_clones: Vec::new(),
+            kept_promotions: BTreeMap::new(),
         };
         ScoringEngine { indexed, facts, members }
     }
@@ -143,6 +144,12 @@ impl<'a> ScoringEngine<'a> {
     /// influence the nodes of the instances.
     pub fn restrict_promotion_scores(&mut self, units: &[usize]) {
         self.facts.role_only_clones = units.to_vec();
+    }
+
+    /// Promotes a clone only on the nodes in `primaries`, each of which has true if its instance needs no promotion score. Such a
+    /// placement is provisional, so it moves nothing between nodes with equal scores.
+    pub fn keep_promotions(&mut self, unit: usize, primaries: BTreeMap<usize, bool>) {
+        self.facts.kept_promotions.insert(unit, primaries);
     }
 
     /// Sets a node attribute that an agent or an operator has set at run time.

@@ -54,24 +54,13 @@ struct StrandedInstance {
     predecessor: usize,
 }
 
-/// Places all units and applies the orders. If an instance lacks a predecessor on its node, and that affects the
-/// placement, the node is banned for its clone and the placement is repeated.
+/// Places all units and applies the orders. If an instance lacks a predecessor on its node, the node is banned for
+/// its clone and the placement is repeated. Otherwise that instance would attract or repel resources although it never runs.
 pub(crate) fn place_with_orders<'a>(
     indexed: &'a IndexedModel<'a>,
     facts: &'a PlacementFacts,
     explain: bool,
 ) -> OrderedPlacement<'a> {
-    let affects_placement = |instance: &StrandedInstance| {
-        let unit_info = &indexed.units[instance.unit];
-        let has_spare_node = unit_info.clone_max < facts.online.iter().filter(|is_online| **is_online).count();
-        has_spare_node
-            || indexed.items[unit_info.item]
-                .colocations
-                .as_primary
-                .iter()
-                .any(|index| indexed.edges[*index].weight >= INFINITY)
-    };
-
     let mut banned: BTreeSet<StrandedInstance> = BTreeSet::new();
     loop {
         let mut allocator = Allocator::new(indexed, facts, explain);
@@ -86,7 +75,7 @@ pub(crate) fn place_with_orders<'a>(
         let (running, stop_reasons, stranded) = apply_orders(&mut allocator);
 
         let count = banned.len();
-        banned.extend(stranded.into_iter().filter(affects_placement));
+        banned.extend(stranded);
         if banned.len() == count {
             return OrderedPlacement { allocator, running, stop_reasons };
         }
@@ -257,7 +246,8 @@ impl OrderPass<'_, '_> {
         let (mut lost, mut changed) = (BTreeSet::new(), false);
         for member in then.members.clone() {
             self.running[member].retain_mut(|(node, promoted)| {
-                let is_demoted = *promoted && !predecessor_nodes.contains(node) && !exempt.contains(&(*node, true));
+                let may_promote = !order.then.promoted || predecessor_nodes.contains(node);
+                let is_demoted = *promoted && !may_promote && !exempt.contains(&(*node, true));
                 changed |= is_demoted;
                 *promoted &= !is_demoted;
                 let stays = instance_nodes.contains(node) || exempt.iter().any(|(current, _)| current == node);

@@ -3,8 +3,8 @@
 use super::Planner;
 use crate::LiveView;
 use crate::management::management_mode;
-use crate::targets::GroupTarget;
 use crate::targets::facts::promotion_score;
+use crate::targets::{GroupTarget, predict_targets};
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_actions::{BlockerKind, Control, Instance, Phase};
@@ -51,7 +51,9 @@ pub fn destinations(
     is_held: impl Fn(&GroupSpec, &NodeName) -> bool,
 ) -> Vec<Destination> {
     let mut planner = Planner::new(state, view);
-    planner.prepare_shared_facts(None);
+    planner.confirm_clean_nodes();
+    planner.targets = predict_targets(&planner.cluster_state, view).into();
+    planner.describe_nodes();
     let groups = &state.model.groups;
     let mut destinations: Vec<Destination> = groups.iter().map(|group| planner.destination(group, &is_held)).collect();
 

@@ -1,6 +1,7 @@
 //! Limits a group to its leading members. The limit is the first member that is disabled, is being restarted, cannot
 //! run or lacks a predecessor.
 
+use super::messages::provisional_reason;
 use super::{Planner, StepError, wait_reason};
 use crate::Cause;
 use crate::obstacles::NodeObstacles;
@@ -37,7 +38,7 @@ impl Planner<'_> {
         }
 
         let member_count = target.members;
-        let reason = |next: &ResourceSpec| match self.disabled_reason(next) {
+        let reason = |next: &ResourceSpec| match self.disabled_reason(next).or_else(|| provisional_reason(target)) {
             Some(reason) => reason,
             None if self.cluster_state.overrides.restarting.contains(&next.id) => {
                 format!("{} is being restarted", next.id)

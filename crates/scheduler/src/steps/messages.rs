@@ -156,6 +156,9 @@ impl Planner<'_> {
         if self.view.model.rules.is_disabled(group.configured_name()) {
             return "disabled by target-role in resources.crm".into();
         }
+        if let Some(reason) = self.targets.get(&group.id).and_then(provisional_reason) {
+            return reason;
+        }
         match self.list_obstacles(group) {
             None => "resources.crm allows it on no node; `hearth why RESOURCE NODE` shows the scores".into(),
             Some(obstacles) => format!("no node can run it: {obstacles}"),
@@ -176,6 +179,11 @@ impl Planner<'_> {
         }
         (!descriptions.is_empty()).then(|| descriptions.join("; "))
     }
+}
+
+/// Returns why a promoted role is not running, if the placement is waiting for a promotion score.
+pub(super) fn provisional_reason(target: &GroupTarget) -> Option<String> {
+    target.awaited_instance.as_ref().map(|instance| format!("{instance} is still starting"))
 }
 
 /// Returns true if resources.crm allows the group on the node with this index, or does not define the group.

@@ -1,6 +1,7 @@
 //! Describes the groups of resources.crm to the action graph, and asks it what a start or stop must wait for.
 
 use super::Planner;
+use super::roles::removed_roles;
 use crate::management::management_mode;
 use crate::obstacles::{NodeObstacles, Obstacle, obstacle_for_group};
 use crate::targets::{GroupTarget, permitted_members};
@@ -45,17 +46,10 @@ impl Planner<'_> {
         }
 
         let (model, graph) = (&self.cluster_state.model, &self.view.model.graph);
-        let removed = self.removed_roles().map(|spec| RemovedResource { spec, earlier: None, later: &[] }).collect();
+        let removed = removed_roles(&self.cluster_state)
+            .map(|spec| RemovedResource { spec, earlier: None, later: &[] })
+            .collect();
         ActionGraph::new(&Definitions { model, graph, observer: None, removed, replacements: Vec::new() })
-    }
-
-    /// Returns the promoted roles that a change has removed, and that still count against `promoted-max`.
-    fn removed_roles(&self) -> impl Iterator<Item = &ResourceSpec> {
-        let state = &self.cluster_state;
-        state
-            .orphaned_resources
-            .values()
-            .filter(|spec| spec.is_promoted_role() && state.model.resource(&spec.id).is_none())
     }
 
     /// Returns the actions that lead from the cluster state to the targets.
@@ -88,7 +82,14 @@ impl Planner<'_> {
                 .get(&id)
                 .into_iter()
                 .flat_map(|spec| state.active_nodes(&id).map(move |node| (spec, node)));
-            actions.set_instances(&id, nodes.map(|(spec, node)| self.recorded_instance(spec, node)).collect());
+            let describe = |(spec, node)| {
+                let mut instance = self.recorded_instance(spec, node);
+                if self.successor_role(spec, node).is_some() {
+                    instance.retain_promotion();
+                }
+                instance
+            };
+            actions.set_instances(&id, nodes.map(describe).collect());
         }
         actions.update().iter().filter_map(|id| self.group_of(id)).cloned().collect()
     }
@@ -119,14 +120,13 @@ impl Planner<'_> {
 
     fn recorded_instance(&self, member: &ResourceSpec, node: &NodeName) -> Instance {
         let (state, view) = (&self.cluster_state, self.view);
-        let mut instance = Instance::recorded(state, &view.model.graph, &view.model.failure_policy, member, node);
-        instance.presence = match view.alive.contains(node) && !view.without_disk.contains(node) {
+        let presence = match view.alive.contains(node) && !view.without_disk.contains(node) {
             _ if !state.is_admitted(node) => Presence::Lost,
             false => Presence::Silent,
             true if view.leaving.contains(node) => Presence::Leaving,
             true => Presence::Online,
         };
-        instance
+        Instance::recorded(state, &view.model.graph, &view.model.failure_policy, member, node, presence)
     }
 
     /// Returns the instance of a group's member on a node, with the planner's target instead of its assignment.
@@ -151,7 +151,9 @@ impl Planner<'_> {
 
         let has_failed_here =
             intent.current == Some(node) && state.failure_count(&member.id, node, OpAction::Start) > 0;
-        instance.is_stalled |= !instance.is_assigned && (intent.is_pinned || has_failed_here);
+        // The probes of a node that has just joined end soon, so the order of its starts still counts.
+        let is_probing = state.nodes.get(node).is_some_and(|node| !node.has_probed && node.unclean.is_none());
+        instance.is_stalled |= !instance.is_assigned && ((intent.is_pinned && !is_probing) || has_failed_here);
         instance
     }
 

@@ -27,6 +27,7 @@ pub fn promotion_score(state: &ClusterState, model: &Model, primitive: &str, nod
 }
 
 /// The inputs of a placement. It maps the top-level resources of resources.crm to the groups of the cluster state.
+#[derive(Clone)]
 pub(crate) struct PlacementContext<'a> {
     pub(super) cluster_state: &'a ClusterState,
     pub(super) view: &'a LiveView,
@@ -35,6 +36,8 @@ pub(crate) struct PlacementContext<'a> {
     /// state is being examined.
     pub(super) positions: Vec<Occupancy>,
     pub(super) assumptions: PlacementAssumptions,
+    /// The clones that keep their present promotions, because some of their promotion scores are still missing.
+    pub(super) undecided_clones: &'a [usize],
 }
 
 /// The ways in which one placement deviates from the cluster state. Top-level resources are identified by their indices
@@ -67,6 +70,7 @@ impl<'a> PlacementContext<'a> {
             model: view.model.rules.scored_model(),
             positions: Vec::new(),
             assumptions: PlacementAssumptions::default(),
+            undecided_clones: &[],
         };
         PlacementContext {
             positions: context.model.units.iter().map(|unit| context.current_occupancy(unit)).collect(),
@@ -75,7 +79,7 @@ impl<'a> PlacementContext<'a> {
     }
 
     /// Returns the id of a clone's instance on a node, or the id of the only group of a resource that is not a clone.
-    fn group_on(&self, unit: &PlacementUnit, node: &NodeName) -> GroupId {
+    pub(super) fn group_on(&self, unit: &PlacementUnit, node: &NodeName) -> GroupId {
         match &unit.clone {
             Some(_) => Instance::OnNode(node.as_str()).id(&unit.id().text),
             None => GroupId::from(unit.id().text.as_str()),
@@ -127,7 +131,7 @@ impl<'a> PlacementContext<'a> {
     }
 
     /// Returns true if a group is running on a node, or is being restarted there.
-    fn is_running_or_restarting(&self, group: &GroupId, node: &NodeName) -> bool {
+    pub(super) fn is_running_or_restarting(&self, group: &GroupId, node: &NodeName) -> bool {
         let is_present = |member: &ResourceSpec| {
             let resource_state = self.cluster_state.states.get(&(member.id.clone(), node.clone()));
             matches!(resource_state, Some(ResourceState::Started | ResourceState::Failed | ResourceState::Stale))
@@ -147,6 +151,12 @@ impl<'a> PlacementContext<'a> {
         engine.set_positions(&self.positions);
         self.set_stalled_instances(&mut engine);
         engine.restrict_promotion_scores(&self.assumptions.role_only_clones);
+        for index in self.undecided_clones {
+            let unit = &self.model.units[*index];
+            let primaries = self.current_occupancy(unit).promoted.into_iter();
+            let is_starting = |node: usize| self.is_instance_starting(unit, &state.node_order[node]);
+            engine.keep_promotions(*index, primaries.map(|node| (node, is_starting(node))).collect());
+        }
         for (unit, nodes) in &self.assumptions.pinned_units {
             (0..state.node_order.len())
                 .filter(|node_index| !nodes.contains(node_index))

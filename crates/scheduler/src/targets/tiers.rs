@@ -118,18 +118,23 @@ impl PlacementContext<'_> {
             let Some(last) = violated.last() else { return unrestricted };
             let placements = self.build_engine(exceptions).place();
 
-            // Find the restriction to blame for each resource that now runs less. That is its own restriction, or else
-            // that of a resource to which a constraint ties it. Otherwise the cause is a node's capacity, and the last
+            // Blame the restrictions of the resources that now run less, and first those of the predecessors. If they have none,
+            // blame that of a resource to which a constraint ties them. Otherwise the cause is a node's capacity, and the last
             // violated restriction is blamed.
-            let mut too_strict = BTreeSet::new();
-            for unit in units_running_less(&unrestricted, &placements) {
-                let related = related.get_or_insert_with(|| self.related_units());
-                let own_restriction = violated
-                    .iter()
-                    .find(|index| restrictions[**index].subjects.iter().any(|subject| subject.unit == unit));
-                let is_tied =
-                    |index: &&usize| related.find(restrictions[**index].subjects[0].unit) == related.find(unit);
-                too_strict.insert(*own_restriction.or_else(|| violated.iter().rfind(is_tied)).unwrap_or(last));
+            let reduced: BTreeSet<usize> = units_running_less(&unrestricted, &placements).collect();
+            let own_restriction = |unit: &usize| {
+                violated.iter().find(|index| restrictions[**index].subjects.iter().any(|subject| subject.unit == *unit))
+            };
+            let roots = self.without_dependents(&reduced);
+            let blamed = if roots.iter().any(|unit| own_restriction(unit).is_some()) { &roots } else { &reduced };
+            let mut too_strict: BTreeSet<usize> = blamed.iter().filter_map(own_restriction).copied().collect();
+            if too_strict.is_empty() {
+                for unit in reduced {
+                    let related = related.get_or_insert_with(|| self.related_units());
+                    let is_tied =
+                        |index: &&usize| related.find(restrictions[**index].subjects[0].unit) == related.find(unit);
+                    too_strict.insert(*violated.iter().rfind(is_tied).unwrap_or(last));
+                }
             }
 
             if too_strict.is_empty() {
@@ -141,6 +146,12 @@ impl PlacementContext<'_> {
                 }
             }
         }
+    }
+
+    /// Returns those of the top-level resources `units` that have no mandatory predecessor among them.
+    fn without_dependents(&self, units: &BTreeSet<usize>) -> BTreeSet<usize> {
+        let orders = self.model.ordered_pairs().into_iter().filter(|pair| pair.is_requirement());
+        units - &orders.filter(|pair| units.contains(&pair.first.unit)).map(|pair| pair.then.unit).collect()
     }
 
     /// Stores the tiers in the targets, so that the plan can explain them.
@@ -209,7 +220,9 @@ impl PlacementContext<'_> {
         let subject = |name: &Name, role: Option<Role>| {
             let unit = *indices.get(name.text.as_str())?;
             let subject = TierSubject { unit, is_promoted: role == Some(Role::Promoted) && is_promotable(unit) };
-            (!self.is_clone_instances(subject)).then_some(subject)
+            // Resources that follow one of several instances or primaries need not share a node.
+            let has_several_roles = subject.is_promoted && self.promoted_roles(&units[unit]).len() > 1;
+            (!self.is_clone_instances(subject) && !has_several_roles).then_some(subject)
         };
 
         let mut partition = UnionFind::new(2 * units.len());

@@ -21,6 +21,12 @@ pub(crate) struct PlacementTransition {
 }
 
 impl PlacementTransition {
+    /// Returns the top-level resources that still have to leave a node or a promoted role, if they are at the positions `now`.
+    pub(super) fn departures(&self, now: &[Occupancy]) -> BTreeSet<usize> {
+        let units = now.iter().zip(&self.to).enumerate();
+        units.filter(|(_, (now, to))| now.intersection(to) != **now).map(|(unit, _)| unit).collect()
+    }
+
     /// Returns true if the positions `now` are between the origin and the destination, and have not reached the
     /// destination.
     fn passes_through(&self, now: &[Occupancy], nodes: usize) -> bool {

@@ -83,6 +83,8 @@ pub enum JournalFact {
     DaemonStarted(usize),
     /// The daemon of this node was killed.
     DaemonKilled(usize),
+    /// The daemon of this node has completed its shutdown.
+    DaemonExited(usize),
     /// This node lost power.
     PowerLost(usize),
     /// A daemon requested that a fence device switch this node off.
@@ -116,6 +118,7 @@ impl JournalFact {
             JournalFact::Monitored(_)
             | JournalFact::FoundStopped(_)
             | JournalFact::DaemonKilled(_)
+            | JournalFact::DaemonExited(_)
             | JournalFact::Fenced(_) => return None,
         })
     }

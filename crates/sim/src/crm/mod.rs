@@ -10,7 +10,6 @@ mod design;
 mod draw;
 mod event;
 mod features;
-mod gaps;
 mod journal;
 mod parse;
 mod play;
@@ -25,7 +24,6 @@ pub use design::{
 };
 pub use draw::draw_plan;
 pub use event::{DesignEdit, Episode, MetaFlag, Outage, PlanEvent};
-pub use gaps::{KNOWN_GAPS, KnownGap};
 pub use journal::{ActionResult, AgentAction, Instance, JournalEntry, JournalFact};
 pub use parse::{CrmFile, FullyInstalledHost};
 pub use play::{CrmPlan, PlanOutcome, hash_plan_outputs, new_world, play_plan};

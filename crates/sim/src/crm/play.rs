@@ -46,19 +46,18 @@ pub struct CrmPlan {
 /// The result of a run.
 #[derive(Clone, Debug, Default)]
 pub struct PlanOutcome {
-    /// All violations, including those of known bugs. The run ends after the first episode with a violation that is not
-    /// a known bug.
+    /// The violations. The run ends after the first episode that has one.
     pub violations: Vec<Violation>,
-    /// The events and agent actions, one per line. Empty unless there is a violation outside the known gaps.
+    /// The events and agent actions, one per line. Empty unless there is a violation.
     pub log: String,
-    /// The daemons' events and final status. Empty unless there is a violation outside the known gaps.
+    /// The daemons' events and final status. Empty unless there is a violation.
     pub daemon_log: String,
 }
 
 impl PlanOutcome {
-    /// Returns the violations that are not known gaps.
-    pub fn failures(&self) -> impl Iterator<Item = &Violation> {
-        self.violations.iter().filter(|violation| violation.known_gap().is_none())
+    /// Returns true if a rule was broken.
+    pub fn has_failed(&self) -> bool {
+        !self.violations.is_empty()
     }
 }
 
@@ -162,7 +161,7 @@ impl PlanPlayer<'_> {
                 self.advance(features::SETTLE_PAUSE);
             }
             outcome.violations.extend(self.finish_episode());
-            if outcome.failures().next().is_some() {
+            if outcome.has_failed() {
                 outcome.log = self.format_log();
                 let site = &self.world.site;
                 outcome.daemon_log =
@@ -179,7 +178,10 @@ impl PlanPlayer<'_> {
         let journal = self.world.site.journal.as_deref().unwrap_or_default();
         for entry in &journal[self.entries_read..] {
             self.checker.read_entry(entry);
-            if !matches!(entry.fact, JournalFact::Monitored(_) | JournalFact::FoundStopped(_)) {
+            if !matches!(
+                entry.fact,
+                JournalFact::Monitored(_) | JournalFact::FoundStopped(_) | JournalFact::DaemonExited(_)
+            ) {
                 self.last_activity_at = entry.at;
             }
         }
@@ -199,10 +201,11 @@ impl PlanPlayer<'_> {
     fn finish_episode(&mut self) -> Vec<Violation> {
         let deadline = self.world.site.now + EPISODE_TIMEOUT;
         let mut is_idle = self.wait_until_idle(IDLE_AFTER, deadline);
-        let mut state_violations = self.check_state();
-        if is_idle && state_violations.iter().any(|violation| violation.known_gap().is_none()) {
+        let (mut state_violations, has_quorum) = self.check_state();
+        // The survivor of a pair accepts no command while it is waiting for its turn to fence.
+        if is_idle && !(state_violations.is_empty() && (has_quorum || self.checker.is_in_outage())) {
             is_idle = self.wait_until_idle(IDLE_AFTER_WITH_VIOLATIONS, deadline);
-            state_violations = self.check_state();
+            (state_violations, _) = self.check_state();
         }
 
         if !is_idle {
@@ -219,7 +222,8 @@ impl PlanPlayer<'_> {
         violations
     }
 
-    fn check_state(&self) -> Vec<Violation> {
+    /// Returns the violations in the current state, and whether every running daemon has a quorum.
+    fn check_state(&self) -> (Vec<Violation>, bool) {
         let site = &self.world.site;
         let mut statuses: Vec<Status> = site.nodes().filter_map(|node| site.status(node)).collect();
         // The group from haresources is covered by the checkers in `crate::check`. If it is down, the status correctly
@@ -237,7 +241,7 @@ impl PlanPlayer<'_> {
 
         let mut violations = self.checker.check_idle(site.now, &statuses);
         violations.retain(|violation| !is_down || violation.kind != ViolationKind::WrongHealth);
-        violations
+        (violations, statuses.iter().all(|status| status.quorum))
     }
 
     fn running_daemons(&self) -> Vec<usize> {

@@ -13,7 +13,7 @@ pub fn shrink_plan(plan: &CrmPlan, kind: ViolationKind) -> CrmPlan {
     let (mut index, mut improved) = (0, false);
     for _ in 0..SHRINK_RUNS_MAX {
         match reduced_plans(&best).into_iter().nth(index) {
-            Some(smaller) if play_plan(&smaller, None).failures().any(|violation| violation.kind == kind) => {
+            Some(smaller) if play_plan(&smaller, None).violations.iter().any(|violation| violation.kind == kind) => {
                 (best, improved) = (smaller, true);
             }
             Some(_) => index += 1,
@@ -51,7 +51,7 @@ fn reduced_plans(plan: &CrmPlan) -> Vec<CrmPlan> {
 
 /// Describes a failing run: the violations, the configuration, the events and the agent actions.
 pub fn format_failure_report(plan: &CrmPlan, outcome: &PlanOutcome) -> String {
-    let violations: String = outcome.failures().take(5).map(|violation| format!("  {violation}\n")).collect();
+    let violations: String = outcome.violations.iter().take(5).map(|violation| format!("  {violation}\n")).collect();
     let has_edits = plan.episodes.iter().any(|episode| matches!(episode.event, PlanEvent::DesignEdit(_)));
     let note = if has_edits { " before the edits" } else { "" };
     let (text, log) = (plan.design.text(), &outcome.log);

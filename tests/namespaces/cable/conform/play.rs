@@ -2,7 +2,7 @@
 
 use super::agent_log::{FENCE_AGENT, LOGGING_AGENT_SCRIPT, NODES, parse_log_line, parse_uptime};
 use super::draw::{ConformancePlan, Step};
-use super::rules::{placement_error, unexpected_violations};
+use super::rules::{describe_violations, placement_error};
 use crate::bug_check::BugCheck;
 use crate::slots::TestSlot;
 use crate::testbed::{host_disk_root, programs};
@@ -35,7 +35,7 @@ pub fn run_plan(plan: &ConformancePlan) -> Result<(), String> {
         errors.extend(
             simulated.take().and_then(|placement| placement_error(&placement, &player.checker, &player.design)),
         );
-        errors.extend(unexpected_violations(player.checker.end_episode()));
+        errors.extend(describe_violations(player.checker.end_episode()));
         if !errors.is_empty() {
             return Err(player.failure_report(plan, &errors));
         }
@@ -265,7 +265,7 @@ impl PlanRunner {
         let idle = wait_until(IDLE_TIMEOUT, POLL_INTERVAL, || {
             let progress = self.applied_entries();
             self.read_log();
-            errors = unexpected_violations(self.checker.check_idle(parse_uptime(&uptime()), &[]));
+            errors = describe_violations(self.checker.check_idle(parse_uptime(&uptime()), &[]));
             let current = (progress, self.lines_checked);
             if current != last || current.0.is_none() || !errors.is_empty() {
                 (last, unchanged_since) = (current, now());

@@ -4,9 +4,9 @@ use super::agent_log::NODES;
 use hearth_sim::crm::{CrmDesign, JournalChecker, Role, Violation};
 use serde_json::{Value, json};
 
-/// Describes the violations that are not known gaps.
-pub fn unexpected_violations(found: Vec<Violation>) -> Vec<String> {
-    found.iter().filter(|violation| violation.known_gap().is_none()).map(Violation::to_string).collect()
+/// Describes the violations.
+pub fn describe_violations(found: Vec<Violation>) -> Vec<String> {
+    found.iter().map(Violation::to_string).collect()
 }
 
 /// Compares the running instances with the field `placement` of `hearth simulate --json`, and describes any difference.
@@ -80,13 +80,7 @@ mod tests {
     fn violation_kinds(design: &CrmDesign, actions: &str) -> Vec<ViolationKind> {
         let mut checker = checker_after(design, actions);
         let idle_violations = checker.check_idle(Timestamp::ZERO, &[]);
-        checker
-            .end_episode()
-            .into_iter()
-            .chain(idle_violations)
-            .filter(|violation| violation.known_gap().is_none())
-            .map(|violation| violation.kind)
-            .collect()
+        checker.end_episode().into_iter().chain(idle_violations).map(|violation| violation.kind).collect()
     }
 
     #[test]

@@ -356,7 +356,14 @@ impl Allocator<'_> {
 
         let dependent = &indexed.units[indexed.items[edge.dependent].unit];
         let is_clone = indexed.items[edge.dependent].kind == ItemKind::Clone;
-        if is_clone && dependent.interleave && dependent.clone_node_max == indexed.units[unit].clone_node_max {
+        // A replica that avoided only its counterpart would move next to another instance. Each move changes the promotion scores, so
+        // the moves would never end.
+        let avoids_all = edge.weight <= -INFINITY && edge.dependent_role == Some(Role::Unpromoted);
+        if is_clone
+            && dependent.interleave
+            && !avoids_all
+            && dependent.clone_node_max == indexed.units[unit].clone_node_max
+        {
             match self.matching_instance(item, unit, None) {
                 Some(instance) => self.colocate_with_instance(item, unit, instance, edge),
                 None if edge.weight >= INFINITY => self.assign(item, None, true),

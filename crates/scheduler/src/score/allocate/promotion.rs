@@ -55,8 +55,12 @@ impl Allocator<'_> {
             let Some(node) = self.instance_allocation(instance).and_then(|allocation| allocation.node) else {
                 continue;
             };
-            let agent_score =
-                if unit_info.may_promote { self.agent_score(instance, node).unwrap_or(-1) } else { -INFINITY };
+            let agent_score = match self.facts.kept_promotions.get(&unit).map(|primaries| primaries.get(&node)) {
+                _ if !unit_info.may_promote => -INFINITY,
+                Some(None) => -INFINITY,
+                Some(Some(true)) => self.agent_score(instance, node).unwrap_or(0),
+                Some(Some(false)) | None => self.agent_score(instance, node).unwrap_or(-1),
+            };
             let priority = add_scores(agent_score, location_scores[node]);
             // Some agents score only the promoted instance, so a request overrides a finite negative score.
             let (_, is_requested) = rank_of(Some(node));

@@ -208,8 +208,9 @@ fn one_event_moves_each_group_at_most_once() {
 #[test]
 fn promotable_clones_converge() {
     // These fixed seeds are regression cases. In the first four, an instance's promotion score would move that instance
-    // off its node. In the other two, the score would move a predecessor.
-    let seeds = [1762, 1916, 2066, 2181, 6401, 6637].into_iter().chain(seeds(0..150));
+    // off its node. In the next two, the score would move a predecessor. In 5088, incomplete scores would move a group
+    // repeatedly, and in 5687 an interleaved clone avoids another clone.
+    let seeds = [1762, 1916, 2066, 2181, 6401, 6637, 5088, 5687].into_iter().chain(seeds(0..150));
     assert_no_failures(seeds.filter_map(|seed| run_seed(seed, &["primitive", "group", "clone", "ms", "ms"], 4).err()));
 }
 

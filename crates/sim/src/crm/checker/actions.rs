@@ -1,8 +1,9 @@
 //! The rules that must hold when an agent action begins: limits, orders and management.
 
 use super::edges::OrderEdge;
-use super::{Circumstance, InstancePhase, InstanceState, JournalChecker, Violation, ViolationKind};
+use super::{InstancePhase, InstanceState, JournalChecker, Violation, ViolationKind};
 use crate::crm::design::{OrderKind, Role};
+use crate::crm::event::Outage;
 use crate::crm::journal::{AgentAction, Instance};
 use crate::layout::ms;
 use hearth_types::Timestamp;
@@ -140,6 +141,10 @@ impl JournalChecker {
 
         let is_isolated = |node: usize| self.isolated_nodes.contains(&node);
         let loses_lease = self.outage.is_some() && is_isolated(instance.node) && self.design.nodes > 2;
+        // Only `hearth stop --all` keeps the majority until all resources have stopped.
+        let has_no_majority =
+            matches!(self.outage, Some(Outage::Shutdown(..))) && self.exited_nodes.len() * 2 >= self.design.nodes;
+        let is_isolated = |node: usize| is_isolated(node) || has_no_majority;
         let mut stranded = Vec::new();
         let edges = self.binding_edges.iter().chain(&self.former_edges);
         for edge in edges.filter(|edge| instance.is_instance_of(&edge.first)) {
@@ -168,11 +173,8 @@ impl JournalChecker {
         }
 
         let dependent = stranded.first()?;
-        let has_several_roles = self.design.primitive(&instance.name).is_some_and(|(unit, _)| unit.promoted_max() > 1);
-        let is_renumbered = self.activity.is_adoption && instance.role == Role::Promoted && has_several_roles;
         let text = format!("{description} begins while {dependent} is active");
-        let violation = Violation::new(self.now, ViolationKind::EarlyStop, text);
-        Some(violation.in_circumstance(Circumstance::RenumberedPromotion, is_renumbered))
+        Some(Violation::new(self.now, ViolationKind::EarlyStop, text))
     }
 
     /// Returns a violation if the daemon stops an instance and its optional predecessor at the same moment.

@@ -2,16 +2,21 @@
 
 use super::actions::LOCAL_ACTION_DELAY;
 use super::edges::OrderEdge;
-use super::{Circumstance, InstancePhase, JournalChecker, Violation, ViolationKind};
+use super::{InstancePhase, JournalChecker, Violation, ViolationKind};
 use crate::act::{Act, FeatureAct};
-use crate::crm::design::{Constraint, CrmDesign, OrderKind, Role, Score};
+use crate::crm::design::{Constraint, OrderKind, Role, Score};
 use crate::crm::event::{DesignEdit, MetaFlag, PlanEvent};
 use crate::crm::journal::{AgentAction, Instance};
+use crate::layout::ms;
 use hearth_types::Timestamp;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// A stickiness that outweighs every finite score that the generator draws.
 const DOMINANT_STICKINESS: u32 = 10_000;
+
+/// The longest time that the notifications before an action take.
+const NOTIFICATION_TIME: Duration = ms(250);
 
 /// The resources that the events of an episode allow to move.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +54,6 @@ pub(super) struct EpisodeActivity {
     /// The starts that have failed, with the time at which their cleanup ended.
     pub failed_starts: Vec<(Timestamp, Instance)>,
     event_count: usize,
-    pub is_adoption: bool,
     mobility: Mobility,
 }
 
@@ -75,7 +79,6 @@ impl EpisodeActivity {
             PlanEvent::Repair | PlanEvent::Return | PlanEvent::Outage(_) => Mobility::All,
             _ => Mobility::Connected,
         };
-        self.is_adoption |= matches!(event, PlanEvent::Adoption);
         (self.last_event_at, self.event_count, self.mobility) =
             (now, self.event_count + 1, self.mobility.max(mobility));
     }
@@ -97,7 +100,7 @@ impl JournalChecker {
             || (needs_restart && instance.role == Role::Started)
             || state.must_restart
             || !state.broken_edges.is_empty()
-            || !self.design.permits_on_node(name, node)
+            || self.design.must_leave_node(name, node)
             || self.down_nodes.contains(&node)
             || self.isolated_nodes.contains(&node);
 
@@ -148,39 +151,20 @@ impl JournalChecker {
             self.states
                 .keys()
                 .filter(is_managed)
-                .filter(|instance| !self.design.permits_on_node(&instance.name, instance.node)),
+                .filter(|instance| self.design.must_leave_node(&instance.name, instance.node)),
         );
 
-        let is_renumbered = |instance: &Instance| {
-            let limit =
-                |design: &CrmDesign| design.primitive(&instance.name).map_or(0, |(unit, _)| unit.promoted_max());
-            let is_lowered = limit(&self.design) < limit(&self.previous_design);
-            let is_adopted = activity.is_adoption && limit(&self.design) > 1;
-            instance.role == Role::Promoted && (is_lowered || is_adopted) && !explained.contains(instance)
-        };
-        let renumbered: Vec<&RecordedStop> =
-            activity.stops.iter().filter(|stop| is_renumbered(&stop.instance)).collect();
-        explained.extend(renumbered.iter().map(|stop| &stop.instance));
-
+        let is_overtaken = |stop: &&RecordedStop| may_move(&stop.instance) && self.is_overtaken_by_failure(stop);
+        explained.extend(activity.stops.iter().filter(is_overtaken).map(|stop| &stop.instance));
         self.add_dependents(&mut explained);
-
-        let is_abandoned = |stop: &&RecordedStop| {
-            !explained.contains(&stop.instance) && may_move(&stop.instance) && self.have_scores_changed_during(stop)
-        };
-        let mut abandoned = activity.stops.iter().filter(is_abandoned).map(|stop| &stop.instance).collect();
-        self.add_dependents(&mut abandoned);
 
         let violation = |stop: &RecordedStop| {
             let text = format!("{} of {} has no cause", AgentAction::Stop.ocf_name(stop.instance.role), stop.instance);
             Violation::new(stop.at, ViolationKind::NeedlessStop, text)
         };
-        let needless = activity.stops.iter().filter(|stop| !explained.contains(&stop.instance)).map(|stop| {
-            violation(stop).in_circumstance(Circumstance::AbandonedMove, abandoned.contains(&stop.instance))
-        });
+        let needless = activity.stops.iter().filter(|stop| !explained.contains(&stop.instance)).map(violation);
         let premature = activity.stops.iter().filter(|stop| self.undoes_early_promotion(stop)).map(violation);
-        let renumbered =
-            renumbered.into_iter().map(|stop| violation(stop).in_circumstance(Circumstance::RenumberedPromotion, true));
-        needless.chain(premature).chain(renumbered).collect()
+        needless.chain(premature).collect()
     }
 
     /// Adds the instances that have to stop together with those in the set.
@@ -204,20 +188,23 @@ impl JournalChecker {
     }
 
     /// Returns true if, between a stop and the next start of its instance, another resource that affects its placement
-    /// has failed to start, or has lost or gained a promotion score on which others depend.
-    fn have_scores_changed_during(&self, stop: &RecordedStop) -> bool {
+    /// has failed to start, or has recovered from a failure with a promotion score on which others depend. The planner could
+    /// foresee neither when it began the move.
+    fn is_overtaken_by_failure(&self, stop: &RecordedStop) -> bool {
         let (activity, design) = (&self.activity, &self.design);
         let restart = activity.starts.iter().find(|(at, started)| *started == stop.instance && *at > stop.at);
         let Some(((restarted_at, _), (unit, _))) = restart.zip(design.primitive(&stop.instance.name)) else {
             return false;
         };
 
+        // The stop of a clone with `notify` begins with its notifications, which the journal does not show.
+        let delay = if unit.clone.is_some_and(|clone| clone.notify) { NOTIFICATION_TIME } else { LOCAL_ACTION_DELAY };
         // Without stickiness, the number of resources on each node also decides.
         let connected = design.connected_resources(vec![&unit.name]);
         let relevant_unit = |(at, other): &(Timestamp, Instance)| {
             let (other_unit, _) = design.primitive(&other.name).filter(|_| other.role == Role::Started)?;
             let was_stopped = activity.stops.iter().any(|earlier| earlier.instance == *other && earlier.at <= stop.at);
-            let is_meanwhile = *at + LOCAL_ACTION_DELAY >= stop.at && (at <= restarted_at || was_stopped);
+            let is_meanwhile = *at + delay >= stop.at && (at <= restarted_at || was_stopped);
             let has_influence = design.stickiness == 0 || connected.contains(&other_unit.name.as_str());
             (is_meanwhile && has_influence && other_unit != unit).then_some(&other_unit.name)
         };
@@ -229,8 +216,10 @@ impl JournalChecker {
                 _ => false,
             })
         };
+        let recoveries =
+            activity.completed_starts.iter().filter(|(_, started)| activity.failed_instances.contains(started));
         activity.failed_starts.iter().any(|start| relevant_unit(start).is_some())
-            || activity.completed_starts.iter().filter_map(relevant_unit).any(is_followed)
+            || recoveries.filter_map(relevant_unit).any(is_followed)
     }
 
     /// Returns the order edges along which a restart may propagate. A direct or indirect colocation with a promoted

@@ -102,6 +102,15 @@ impl CrmDesign {
         self.is_enabled(name) && self.standby != Some(node) && !self.constraints.contains(&ban)
     }
 
+    /// Returns true if the primitive, or a managed one that it must be colocated with, is not permitted on the node.
+    pub(super) fn must_leave_node(&self, name: &str, node: usize) -> bool {
+        let colocations = self.primitive(name).into_iter().flat_map(|(unit, _)| self.colocations(unit));
+        let primaries = colocations.filter(|(score, _)| *score == Score::Always);
+        let mut members = primaries.filter_map(|(_, with)| self.unit(&with.unit)).flat_map(|unit| &unit.members);
+        !self.permits_on_node(name, node)
+            || members.any(|member| self.is_managed(&member.name, node) && self.must_leave_node(&member.name, node))
+    }
+
     /// Returns true if the primitive must not be monitored on the node.
     pub(super) fn is_in_maintenance(&self, name: &str, node: usize) -> bool {
         let is_set_on_resource =

@@ -1,6 +1,6 @@
 //! The rules for an idle cluster: everything that can run is running, and nothing else is.
 
-use super::{Circumstance, InstancePhase, JournalChecker, Violation, ViolationKind};
+use super::{InstancePhase, JournalChecker, Violation, ViolationKind};
 use crate::crm::design::{OrderKind, Primitive, Role, Score, TopLevelResource};
 use crate::crm::event::Outage;
 use crate::crm::journal::Instance;
@@ -185,15 +185,13 @@ impl JournalChecker {
             return Some(Violation::new(now, ViolationKind::Misplaced, text));
         }
 
-        let idle = (0..self.design.nodes).filter(|node| running.len() < limit && !running.contains(node));
-        let fits_whole =
-            |node: usize| unit.enabled_members().iter().all(|member| self.is_available(&member.name, node));
-        let node = idle.filter(|node| self.could_run(unit, name, role, *node)).max_by_key(|node| fits_whole(*node))?;
+        let mut idle = (0..self.design.nodes).filter(|node| running.len() < limit && !running.contains(node));
+        // As in Pacemaker, the failure of any member bans the whole instance of a cloned group.
+        let is_banned = |node: usize| {
+            unit.clone.is_some() && !unit.enabled_members().iter().all(|member| self.is_available(&member.name, node))
+        };
+        let node = idle.find(|node| self.could_run(unit, name, role, *node) && !is_banned(*node))?;
         let text = format!("{name} could be {role:?} on {}, but is not", node_name(node));
-        let is_partial = unit.clone.is_some() && !fits_whole(node);
-        Some(
-            Violation::new(now, ViolationKind::NotRunning, text)
-                .in_circumstance(Circumstance::PartialClonedGroup, is_partial),
-        )
+        Some(Violation::new(now, ViolationKind::NotRunning, text))
     }
 }

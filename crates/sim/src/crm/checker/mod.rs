@@ -64,18 +64,6 @@ pub enum ViolationKind {
     Protocol,
 }
 
-/// A circumstance that identifies a violation as a known bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Circumstance {
-    /// The node cannot run the whole of a cloned group.
-    PartialClonedGroup,
-    /// An instance that ends up promoted was demoted in between. This happens when `promoted-max` is lowered, or when
-    /// several promoted instances are adopted.
-    RenumberedPromotion,
-    /// The scores changed while the instance was stopping for a move, so it started on the same node again.
-    AbandonedMove,
-}
-
 /// A broken rule.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Violation {
@@ -83,18 +71,13 @@ pub struct Violation {
     pub at: Timestamp,
     /// The rule that was broken.
     pub kind: ViolationKind,
-    pub(super) circumstance: Option<Circumstance>,
     /// The description of the violation.
     pub text: String,
 }
 
 impl Violation {
     pub(super) fn new(at: Timestamp, kind: ViolationKind, text: String) -> Violation {
-        Violation { at, kind, circumstance: None, text }
-    }
-
-    fn in_circumstance(self, circumstance: Circumstance, applies: bool) -> Violation {
-        Violation { circumstance: applies.then_some(circumstance), ..self }
+        Violation { at, kind, text }
     }
 }
 
@@ -155,10 +138,14 @@ pub struct JournalChecker {
     /// The action that is running, by primitive and node.
     running_actions: BTreeMap<(String, usize), &'static str>,
     unstartable: BTreeSet<(String, usize)>,
+    /// The nodes on which a promotion has failed since the failures were last cleared.
+    failed_promotions: BTreeSet<usize>,
     /// The primitives that were on the node with the attribute `maintenance` when that was set.
     in_node_maintenance: BTreeSet<String>,
     /// The nodes that have no power or are shutting down.
     down_nodes: BTreeSet<usize>,
+    /// The nodes whose daemons have completed a shutdown.
+    exited_nodes: BTreeSet<usize>,
     /// The nodes that may lose their lease.
     isolated_nodes: BTreeSet<usize>,
     outage: Option<Outage>,
@@ -179,8 +166,10 @@ impl JournalChecker {
             states: BTreeMap::new(),
             running_actions: BTreeMap::new(),
             unstartable: BTreeSet::new(),
+            failed_promotions: BTreeSet::new(),
             in_node_maintenance: BTreeSet::new(),
             down_nodes: BTreeSet::new(),
+            exited_nodes: BTreeSet::new(),
             isolated_nodes: BTreeSet::new(),
             outage: None,
             activity: EpisodeActivity::default(),
@@ -196,9 +185,15 @@ impl JournalChecker {
         let nodes = 0..self.design.nodes;
         match event {
             PlanEvent::Stop(node) => _ = self.down_nodes.insert(*node),
-            PlanEvent::Repair => self.unstartable.clear(),
+            PlanEvent::Repair => {
+                self.unstartable.clear();
+                self.failed_promotions.clear();
+            }
             // The restart of a daemon clears the failures on its node, so their resources are tried there again.
-            PlanEvent::RestartDaemon(node) if self.unstartable.iter().any(|(_, broken_node)| broken_node == node) => {
+            PlanEvent::RestartDaemon(node)
+                if self.failed_promotions.contains(node)
+                    || self.unstartable.iter().any(|(_, broken_node)| broken_node == node) =>
+            {
                 self.activity.on_event(now, &PlanEvent::Repair);
             }
             // So does an edit of the failed resource.
@@ -264,6 +259,11 @@ impl JournalChecker {
         (self.design, self.edges) = (design, edges);
     }
 
+    /// Returns true from an outage until the nodes return.
+    pub fn is_in_outage(&self) -> bool {
+        self.outage.is_some()
+    }
+
     /// Returns true if an action is running on the service.
     pub fn is_busy(&self, name: &str, node: usize) -> bool {
         self.running_actions.contains_key(&(name.to_owned(), node))
@@ -305,7 +305,9 @@ impl JournalChecker {
                     }
                 }
             }
+            JournalFact::DaemonExited(node) => _ = self.exited_nodes.insert(*node),
             JournalFact::DaemonStarted(node) => {
+                self.exited_nodes.remove(node);
                 if self.down_nodes.remove(node) {
                     self.states.retain(|instance, state| instance.node != *node || state.is_active());
                 }
@@ -373,7 +375,10 @@ impl JournalChecker {
                 let state = self.states.get_mut(&instance.in_role(Role::Started));
                 state.into_iter().for_each(|state| state.params = Some(params));
             }
-            (AgentAction::Start, ActionResult::Failed, _) => self.mark_lost(instance, Some(self.now)),
+            (AgentAction::Start, ActionResult::Failed, _) => {
+                self.failed_promotions.extend((instance.role == Role::Promoted).then_some(instance.node));
+                self.mark_lost(instance, Some(self.now));
+            }
             (AgentAction::Start | AgentAction::Stop, _, Some(state)) if state.is_active() => {
                 state.phase = InstancePhase::Uncertain
             }

@@ -26,6 +26,13 @@ impl CrmDesign {
                 let may_deadlock = !is_start
                     && self.unit(other)?.clone.is_some()
                     && (self.is_ordered_before(other, &unit.name) || self.is_ordered_before(&unit.name, other));
+                // If another order makes that start wait for this stop, only one of the two can be kept.
+                let is_contradicted = |constraint: &Constraint| {
+                    let awaited =
+                        self.unit(other).and_then(|other| self.awaited_action(constraint, other, AgentAction::Start));
+                    awaited == Some((&unit.name, InstancePhase::Stopping, false))
+                };
+                let may_deadlock = may_deadlock || (!is_start && self.constraints.iter().any(is_contradicted));
                 let applies = (*then == unit.name || sequence.is_symmetrical) && !may_deadlock;
                 applies.then_some((
                     other,

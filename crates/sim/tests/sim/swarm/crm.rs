@@ -4,17 +4,14 @@ use crate::seed_search::search_seeds_in_parallel;
 use crate::seeds::seeds;
 use crate::swarm::runs::requested_node_count;
 use hearth_sim::Mutant;
-use hearth_sim::crm::{
-    CrmPlan, KNOWN_GAPS, PlanOutcome, ViolationKind, draw_plan, format_failure_report, play_plan, shrink_plan,
-};
+use hearth_sim::crm::{CrmPlan, PlanOutcome, ViolationKind, draw_plan, format_failure_report, play_plan, shrink_plan};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The seeds of an ordinary run.
 const DEFAULT_SEEDS: Range<u64> = 0..60;
 
-/// The range of seeds in which every known checker exception (`KNOWN_GAPS`) must occur, and every mutant must be
-/// detected.
+/// The range of seeds in which every mutant must be detected.
 const DETECTION_SEEDS: Range<u64> = 0..200;
 
 /// Writes the report and the daemons' events to a file, and returns its path.
@@ -34,12 +31,11 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
 
     let find_failure = |seed| {
         let outcome = play_plan(&draw_plan(seed, requested_node_count()), None);
-        let has_failed = outcome.failures().next().is_some();
-        has_failed.then_some(outcome)
+        outcome.has_failed().then_some(outcome)
     };
     let failed: BTreeMap<u64, PlanOutcome> =
         search_seeds_in_parallel(seeds, find_failure, if survey { usize::MAX } else { 1 });
-    let first_failures = || failed.iter().filter_map(|(seed, outcome)| Some((*seed, outcome.failures().next()?)));
+    let first_failures = || failed.iter().filter_map(|(seed, outcome)| Some((*seed, outcome.violations.first()?)));
 
     if survey {
         for (seed, violation) in first_failures() {
@@ -127,29 +123,58 @@ const REGRESSIONS: [(u64, &str); 50] = [
 fn no_fixed_seed_fails_again() {
     // Several of these bugs show only if a restarting instance loses its promotion score.
     let plan = |seed| CrmPlan { keeps_promotion_scores: false, ..draw_plan(seed, None) };
-    let fails = |seed| play_plan(&plan(seed), None).failures().next().is_some();
+    let fails = |seed| play_plan(&plan(seed), None).has_failed();
     let failing_seeds: Vec<_> = REGRESSIONS.iter().filter(|(seed, _)| fails(*seed)).collect();
     assert!(failing_seeds.is_empty(), "{failing_seeds:#?}");
 }
 
-/// Additional seeds for the entries of `KNOWN_GAPS` that are too rare to occur in the regular range of seeds.
-const RARE_GAP_SEEDS: [u64; 5] = [245, 293, 372, 2127, 70300];
+/// Further seeds that once exposed a bug. They are played as they are drawn.
+const REGRESSIONS_AS_DRAWN: &[(u64, &str)] = &[
+    (4, "adopting two primaries demotes one and promotes it again"),
+    (199, "a dependent is promoted again while a node in maintenance is shutting down with its predecessor"),
+    (372, "lowering `promoted-max` demotes the instance that remains the primary"),
+    (443, "a resource stops because a restarting primary has no promotion score"),
+    (509, "a primary is demoted because only one instance of another clone has reported its score"),
+    (785, "a new DC moves resources back to the node that is shutting down"),
+    (931, "a demotion does not wait for an optional dependent that its node is restarting"),
+    (989, "a primary leaves the node with more ping nodes because another resource cannot run there"),
+    (
+        2015,
+        "with `symmetrical=false`, an interleaved instance is not promoted although only its start needs the predecessor",
+    ),
+    (2127, "at boot, a resource is stopped to even out a load that the next promotion score changes"),
+    (2206, "a move that restarts a promotable clone is cancelled and begun again for ever"),
+    (3424, "the move of a clone with `clone-max=1` is cancelled while the new instance is starting"),
+    (3845, "an adopted resource moves from one primary to the other"),
+    (4276, "a start does not wait for an optional predecessor whose node is still probing"),
+    (4301, "a node starts an instance after it has completed its shutdown, and leaves it running"),
+    (8585, "a demotion does not wait for a removed dependent while the new file is being written"),
+    (9051, "the dependent of a disabled member stops before its own dependent on another node"),
+    (9114, "a resource stays on a node without ping nodes only because its predecessor cannot leave that node"),
+    (70300, "the restart of a promotable clone restarts an unrelated group"),
+    (71329, "without stickiness, a group moves when the clone that it prefers becomes unmanaged"),
+    (810_083, "adopting several primaries restarts the dependent of one that is not demoted in the end"),
+    (810_540, "the checker finds no cause for the stops that follow from a colocation with a disabled group"),
+    (910_585, "at boot, a group is stopped and started again while a clone that affects its node is being promoted"),
+];
 
-/// Harm: a bug that has been fixed stays in `KNOWN_GAPS`, so the checker would not report the bug if it returned.
 #[test]
-fn every_known_gap_still_occurs() {
-    let mut unseen: Vec<_> = KNOWN_GAPS.iter().collect();
-    for seed in RARE_GAP_SEEDS.into_iter().chain(DETECTION_SEEDS) {
-        let violations = play_plan(&draw_plan(seed, None), None).violations;
-        unseen.retain(|gap| violations.iter().all(|violation| violation.known_gap() != Some(gap)));
-        if unseen.is_empty() {
-            return;
-        }
-    }
-    panic!("remove these from KNOWN_GAPS in crates/sim/src/crm/gaps.rs: {unseen:#?}");
+fn no_fixed_seed_fails_again_as_drawn() {
+    let fails = |seed| play_plan(&draw_plan(seed, None), None).has_failed();
+    let failing_seeds: Vec<_> = REGRESSIONS_AS_DRAWN.iter().filter(|(seed, _)| fails(*seed)).collect();
+    assert!(failing_seeds.is_empty(), "{failing_seeds:#?}");
 }
 
-/// Each mutant, with the kinds of violation that it must cause. Violations that `KNOWN_GAPS` excuses do not count.
+/// Harm: a group stops before an optional dependent is demoted. That is a race, so the network delays vary.
+#[test]
+fn a_shutdown_of_all_nodes_in_maintenance_mode_keeps_the_order() {
+    for delays in 0..30 {
+        let plan = CrmPlan { seed: 910_381 + (delays << 32), ..draw_plan(910_381, None) };
+        assert_eq!(play_plan(&plan, None).violations, [], "delays {delays}");
+    }
+}
+
+/// Each mutant, with the kinds of violation that it must cause.
 const MUTANTS: [(Mutant, &[ViolationKind]); 13] = [
     (Mutant::StopLies, &[ViolationKind::RunsTwice]),
     (Mutant::PromotesTooMany, &[ViolationKind::TooManyPromoted]),
@@ -182,8 +207,9 @@ fn the_crm_checker_catches_every_mutant() {
         for seed in DETECTION_SEEDS {
             let plan = draw_plan(seed, None);
             let outcome = play_plan(&plan, Some(mutant));
-            let is_seen =
-                |outcome: &PlanOutcome, kind: ViolationKind| outcome.failures().any(|violation| violation.kind == kind);
+            let is_seen = |outcome: &PlanOutcome, kind: ViolationKind| {
+                outcome.violations.iter().any(|violation| violation.kind == kind)
+            };
             // A violation that also occurs without the mutant proves nothing.
             unseen.retain(|kind| !is_seen(&outcome, *kind) || is_seen(&play_plan(&plan, None), *kind));
             if unseen.is_empty() {

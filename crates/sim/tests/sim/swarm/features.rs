@@ -77,6 +77,6 @@ fn random_faults_catch_a_bug_in_every_feature() {
 #[test]
 fn random_crm_configurations_catch_a_bug_in_every_feature() {
     assert_mutants_detected(&CRM_CASES, |seed, mutant| {
-        crm::play_plan(&crm::draw_plan(seed, None), mutant).failures().map(ToString::to_string).collect()
+        crm::play_plan(&crm::draw_plan(seed, None), mutant).violations.iter().map(ToString::to_string).collect()
     });
 }

@@ -3,7 +3,6 @@
 mod crm;
 mod features;
 mod forecast;
-mod known_failures;
 mod mutants;
 mod regressions;
 mod runs;

@@ -1,0 +1,129 @@
+//! Keeps resources where they are while promotion scores are missing only because their instances are starting.
+//!
+//! A placement from such scores would be revised a moment later, after it has stopped healthy services. No failover is delayed,
+//! because a promotion waits for the same instances anyway.
+
+use super::facts::{PlacementContext, promotion_score};
+use super::{PlacementTransition, Targets};
+use crate::steps::Planner;
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use hearth_actions::ActionGraph;
+use hearth_cib::ResourceState;
+use hearth_model::PlacementUnit;
+use hearth_model::graph::Action;
+use hearth_types::{GroupId, NodeName, ResourceId, ResourceSpec};
+
+impl PlacementContext<'_> {
+    /// Returns targets that keep the present promotions of the clones with starting instances, if they stop only part of
+    /// what `scored` stops. `pending` is the transition to `scored`, and `earlier` is that of the previous plan.
+    pub(super) fn provisional_targets(
+        &self,
+        (scored, pending): &(Targets, Option<PlacementTransition>),
+        earlier: Option<&PlacementTransition>,
+    ) -> Option<(Targets, Option<PlacementTransition>)> {
+        let (units, displaced) = (&self.model.units, self.displaced_groups(scored));
+        let is_incomplete =
+            |unit: &usize| !displaced.is_empty() && self.unstarted_members(&units[*unit], scored).next().is_some();
+        let mut undecided: Vec<usize> = (0..units.len()).filter(is_incomplete).collect();
+
+        while !undecided.is_empty() {
+            let context = PlacementContext { undecided_clones: &undecided, ..self.clone() };
+            let (mut targets, transition) = context.targets(earlier);
+            undecided.iter().for_each(|unit| self.withhold_unscored_roles(&units[*unit], &mut targets));
+            // A move in progress may be the reason why the instances are restarting. If it were cancelled, it would begin again
+            // as soon as they are running.
+            let cancels_move = earlier.zip(pending.as_ref()).is_some_and(|(earlier, pending)| {
+                let remaining = transition.as_ref().map(|it| it.departures(&self.positions)).unwrap_or_default();
+                !(&earlier.departures(&self.positions) & &pending.departures(&self.positions)).is_subset(&remaining)
+            });
+            let still_displaced = self.displaced_groups(&targets);
+            if cancels_move || still_displaced == displaced || !still_displaced.is_subset(&displaced) {
+                return None;
+            }
+
+            let targets = Arc::new(targets);
+            let actions = Planner::with_targets(self.cluster_state, self.view, &targets).new_action_graph();
+            let awaited = |unit: &usize| Some((*unit, self.starting_instance(&units[*unit], &targets, &actions)?));
+            let awaited: Vec<(usize, GroupId)> = undecided.iter().filter_map(awaited).collect();
+            if awaited.len() < undecided.len() {
+                undecided = awaited.into_iter().map(|(unit, _)| unit).collect();
+                continue;
+            }
+
+            let mut targets = Arc::unwrap_or_clone(targets);
+            for (unit, instance) in awaited {
+                for role in self.promoted_roles(&units[unit]) {
+                    targets.entry(role).and_modify(|target| target.awaited_instance = Some(instance.clone()));
+                }
+            }
+            return Some((targets, transition));
+        }
+        None
+    }
+
+    /// Returns true if an instance is starting or restarting, and has not failed.
+    pub(super) fn is_instance_starting(&self, unit: &PlacementUnit, node: &NodeName) -> bool {
+        let group = self.cluster_state.model.group(&self.group_on(unit, node));
+        let members = group.map_or(&[][..], |group| self.cluster_state.overrides.enabled_members(group));
+        members.iter().any(|member| !self.is_up(member, node))
+            && !members.iter().any(|member| self.has_failed(member, node))
+    }
+
+    fn is_up(&self, member: &ResourceSpec, node: &NodeName) -> bool {
+        self.cluster_state.assignment_for(&member.id, node).is_some() && self.cluster_state.is_started(&member.id, node)
+    }
+
+    fn has_failed(&self, member: &ResourceSpec, node: &NodeName) -> bool {
+        let reported = self.cluster_state.states.get(&(member.id.clone(), node.clone()));
+        matches!(reported, Some(ResourceState::Failed | ResourceState::Unknown | ResourceState::Blocked))
+    }
+
+    /// Returns the groups that must leave their nodes to reach `targets`.
+    fn displaced_groups(&self, targets: &Targets) -> BTreeSet<&GroupId> {
+        let must_leave = |id, node| targets.get(id).is_some_and(|target| target.node.as_ref() != Some(node));
+        self.cluster_state.assignments.iter().filter(|(id, now)| must_leave(*id, &now.node)).map(|(id, _)| id).collect()
+    }
+
+    /// Returns the members of a promotable clone's instances that have a node, and have neither started nor failed there.
+    fn unstarted_members<'b>(
+        &'b self,
+        unit: &'b PlacementUnit,
+        targets: &'b Targets,
+    ) -> impl Iterator<Item = (&'b GroupId, &'b ResourceId, &'b NodeName)> {
+        let state = self.cluster_state;
+        let instances = self.groups_of(unit, false).into_iter().filter_map(move |id| {
+            let target = targets.get(&id).filter(|target| target.is_promotable)?;
+            let node = target.node.as_ref().or_else(|| Some(&state.assignments.get(&id)?.node))?;
+            Some((state.model.group(&id).filter(|_| self.is_instance_starting(unit, node))?, node))
+        });
+        instances.flat_map(|(group, node)| group.resources.iter().map(move |member| (&group.id, &member.id, node)))
+    }
+
+    /// Returns an instance of a promotable clone whose start will happen.
+    fn starting_instance(&self, unit: &PlacementUnit, targets: &Targets, actions: &ActionGraph) -> Option<GroupId> {
+        let will_start = |id, node| actions.pending(id, node, Action::Start).is_some_and(|start| start.is_possible);
+        let (group, ..) = self.unstarted_members(unit, targets).find(|(_, id, node)| will_start(id, node))?;
+        Some(group.clone())
+    }
+
+    /// Suspends the roles whose instances have no score. Their nodes would otherwise promote them right after the start,
+    /// whatever their agents then say about the data.
+    fn withhold_unscored_roles(&self, unit: &PlacementUnit, targets: &mut Targets) {
+        let is_scored = |node: &NodeName| {
+            let mut scores = unit
+                .members
+                .iter()
+                .map(|member| promotion_score(self.cluster_state, self.model, &member.id.text, node));
+            self.is_running_or_restarting(&self.group_on(unit, node), node) && scores.any(|score| score.is_some())
+        };
+        for role in self.promoted_roles(unit) {
+            if let Some(target) = targets.get_mut(&role)
+                && target.node.as_ref().is_some_and(|node| self.is_instance_starting(unit, node) && !is_scored(node))
+            {
+                target.members = 0;
+            }
+        }
+    }
+}
