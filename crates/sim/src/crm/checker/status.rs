@@ -1,7 +1,7 @@
 //! The rule that status and health match what is really running.
 
 use super::{InstancePhase, JournalChecker, Violation, ViolationKind};
-use crate::crm::design::{Role, TopLevelResource};
+use crate::crm::design::{Role, Score, TopLevelResource};
 use crate::layout::name as node_name;
 use hearth_control::{GroupView, Status};
 use hearth_types::Timestamp;
@@ -92,7 +92,6 @@ impl JournalChecker {
     /// node, up to `clone-max`. A node does not count if the instance depends on another clone that is not running
     /// there.
     fn desired_instance_count(&self, unit: &TopLevelResource) -> usize {
-        let Some(clone) = unit.clone else { return 1 };
         let head = &unit.members[0].name;
         let connected = self.design.connected_resources(vec![&unit.name]);
         let may_block = |name: &str| {
@@ -107,7 +106,14 @@ impl JournalChecker {
                 || self.could_run(unit, head, Role::Started, *node);
             self.design.permits_on_node(head, *node) && !self.down_nodes.contains(node) && fits
         };
-        (0..self.design.nodes).filter(is_permitted).count().min(clone.max.unwrap_or(usize::MAX)).max(1)
+        (0..self.design.nodes).filter(is_permitted).count().min(self.instance_limit(unit)).max(1)
+    }
+
+    /// Returns the lowest `clone-max` of a resource and of those that it must be colocated with.
+    fn instance_limit(&self, unit: &TopLevelResource) -> usize {
+        let colocations = self.design.colocations(unit).filter(|(score, _)| *score == Score::Always);
+        let limits = colocations.filter_map(|(_, with)| Some(self.instance_limit(self.design.unit(&with.unit)?)));
+        limits.fold(unit.clone.map_or(1, |clone| clone.max.unwrap_or(usize::MAX)), usize::min)
     }
 
     /// Returns true if an enabled member has fewer instances, or fewer promoted ones, than are wanted.
