@@ -50,16 +50,19 @@ impl Executor {
         let former_positions = self.former_positions(state);
         self.resources.values_mut().for_each(|resource| resource.in_model = false);
         let is_reconfigured = self.probed_generation.is_some();
-        let has_removed_resources =
-            self.resources.iter().any(|(id, resource)| resource.is_active() && state.model.resource(id).is_none());
+        let mut known = self.resources.keys().chain(self.adoptable_resources.keys());
+        let has_removed_resources = known.any(|id| state.model.resource(id).is_none() && self.counts_as_active(id));
         for group in &state.model.groups {
+            let runs_elsewhere = state.assignments.get(&group.id).is_some_and(|assigned| assigned.node != self.local);
             for (position, spec) in group.resources.iter().enumerate() {
                 let is_new = is_reconfigured && !self.resources.contains_key(&spec.id);
+                // A new daemon does not know what the change has added, only what its predecessor had not started.
+                let may_be_new = is_new || !(is_reconfigured || runs_elsewhere || self.counts_as_active(&spec.id));
                 let resource = self.upsert_resource(spec, &group.id);
                 // A newly configured address may already be in use on another node that has not had time to report it,
                 // so probe for a conflict.
                 resource.needs_conflict_probe |= is_new && resource.is_address();
-                resource.is_replacement = has_removed_resources && (is_new || resource.is_replacement);
+                resource.is_replacement = has_removed_resources && (may_be_new || resource.is_replacement);
                 resource.in_model = true;
                 (resource.former_predecessor, resource.former_dependents) = (None, Vec::new());
                 resource.group = group.id.clone();

@@ -37,7 +37,11 @@ impl Executor {
                     self.record_unexpected_instance(now, &id);
                 }
                 let is_first = self.resources.get(&id).is_some_and(|resource| resource.state == ResourcePhase::Unknown);
+                let was_adoptable = self.adoptable_resources.contains_key(&id);
                 self.on_probe_finished(now, &id, &op, result.outcome, out);
+                if was_adoptable {
+                    self.end_replacements(&op.spec);
+                }
                 if is_first {
                     self.presume_members_running(&id, result.remark.is_some());
                 }

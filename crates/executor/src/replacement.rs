@@ -97,8 +97,13 @@ impl Executor {
         }
     }
 
+    /// Returns true if a resource is active, or if the previous daemon has started it and its probe is still to come.
+    pub(crate) fn counts_as_active(&self, id: &ResourceId) -> bool {
+        self.adoptable_resources.contains_key(id) || self.resources.get(id).is_some_and(LocalResource::is_active)
+    }
+
     fn active_removed_resource(&self, id: &ResourceId) -> Option<&LocalResource> {
-        self.resources.get(id).filter(|resource| !resource.in_model && resource.is_active())
+        self.resources.get(id).filter(|resource| !resource.in_model && self.counts_as_active(id))
     }
 
     /// Returns the removed resources that are still active on this node.

@@ -1,6 +1,7 @@
 //! Tests of changes that replace members of a running group.
 
-use crate::fixture::ExecutorFixture;
+use crate::fixture::{ExecutorFixture, resource_model, resource_spec};
+use hearth_types::{OpOutcome, ResourceSpec};
 use proptest::prelude::*;
 use proptest::sample::subsequence;
 use proptest::test_runner::RngSeed;
@@ -77,6 +78,32 @@ fn a_new_daemon_keeps_the_order_of_a_replacement() {
         let actions = fixture.run_and_take_actions(SETTLE_TIME);
         let position = |action: &str| actions.iter().position(|other| other == action).expect(action);
         assert!(position("stop db") < position("stop /old"), "after {finished_ops} operations: {actions:?}");
+    }
+}
+
+/// Harm: a new daemon takes the old mount for its replacement, unmounts it, and starts the database on an empty directory.
+#[test]
+fn a_new_daemon_does_not_mistake_a_removed_member_for_its_replacement() {
+    for (old, new) in [("/old", "/new"), ("old", "new")] {
+        for probes in [[old, new], [new, old]] {
+            let mut fixture = ExecutorFixture::with_running_groups(&[&format!("base {old} db")]);
+            let mut model = resource_model(&[&format!("base {new} db")]);
+            model.groups[0].resources[1] = ResourceSpec { id: new.into(), ..resource_spec(old) };
+            fixture.configure_model(model);
+            fixture.op_history.clear();
+            let permissions = fixture.permissions;
+            fixture.restart_daemon();
+            for id in probes {
+                fixture.finish_op(&format!("probe {id}"), Some(OpOutcome::Ok));
+            }
+
+            fixture.admit_local_node();
+            fixture.set_permissions(permissions);
+            fixture.run_until_idle();
+            fixture.assign("base");
+            let actions = fixture.run_and_take_actions(SETTLE_TIME).join(", ");
+            assert_eq!(actions, format!("stop db, stop {old}, start {new}, start db"), "{probes:?}");
+        }
     }
 }
 
