@@ -147,7 +147,7 @@ impl IncrementalPlanner {
     /// placement depends on none of them.
     fn is_placement_valid(&self, state: &ClusterState, view: &LiveView, affected: &BTreeSet<GroupId>) -> bool {
         let Some((previous, _)) = &self.inputs else { return false };
-        // A provisional placement ends if the awaited instance can no longer start.
+        // A provisional placement holds only while the awaited instance can start.
         let component_of = |id: &GroupId| self.actions.component_of(&state.model.group(id)?.resources[0].id);
         let awaited = self.targets.values().filter_map(|target| target.awaited_instance.as_ref());
         let provisional: BTreeSet<Option<usize>> = awaited.map(component_of).collect();

@@ -39,7 +39,7 @@ pub(crate) struct PlacementFacts {
     pub(crate) promotion_ranks: BTreeMap<(usize, usize), (usize, bool)>,
     /// The clones whose promotion scores choose only the roles, and not the nodes of the instances.
     pub(crate) role_only_clones: Vec<usize>,
-    /// The clones that may be promoted only on certain nodes. Each node has true if its instance needs no promotion score.
+    /// The clones that may be promoted only on certain nodes. The flag is true where no promotion score is needed.
     pub(crate) kept_promotions: BTreeMap<usize, BTreeMap<usize, bool>>,
 }
 

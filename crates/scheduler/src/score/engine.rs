@@ -146,7 +146,7 @@ impl<'a> ScoringEngine<'a> {
         self.facts.role_only_clones = units.to_vec();
     }
 
-    /// Promotes a clone only on the nodes in `primaries`, each of which has true if its instance needs no promotion score. Such a
+    /// Promotes a clone only on the nodes in `primaries`. The flag is true where no promotion score is needed. Such a
     /// placement is provisional, so it moves nothing between nodes with equal scores.
     pub fn keep_promotions(&mut self, unit: usize, primaries: BTreeMap<usize, bool>) {
         self.facts.kept_promotions.insert(unit, primaries);
