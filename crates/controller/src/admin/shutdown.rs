@@ -57,6 +57,23 @@ fn has_planned_stop(cluster: &Cluster) -> bool {
     cluster.cluster_state().is_some_and(is_stopping)
 }
 
+/// Returns true if a peer that is shutting down too could lose its lease in the middle of a stop if this node exited now.
+fn sustains_leaving_peer(cluster: &Cluster) -> bool {
+    let Some(state) = cluster.cluster_state() else { return false };
+    let is_stopping = |peer: &NodeName| {
+        cluster.members().is_alive(peer)
+            && !cluster.has_announced_exit(peer)
+            && state.is_admitted(peer)
+            && state.resources_active_on(peer).next().is_some()
+            && !state.resources_active_on(peer).any(|id| state.is_blocked(id, peer))
+    };
+    let staying = cluster.count_voters(false, |heartbeat| !cluster.leaving().contains(&heartbeat.from));
+    cluster.is_majority_mode()
+        && !cluster.is_majority(staying)
+        && can_agree_with_peers(cluster)
+        && cluster.leaving().iter().any(|peer| peer != cluster.local() && is_stopping(peer))
+}
+
 /// Returns true if this node is not a member and has waited long enough to join, so that it leaves without a log entry.
 /// The DC may use a node list that does not name it, and would then never record that it has left.
 fn join_wait_expired(cluster: &Cluster, now: Timestamp, since: Timestamp) -> bool {
@@ -117,8 +134,8 @@ pub(crate) fn request_leave(
     // node's assignments endlessly.
     let dc_must_know = has_assignments && cluster.is_majority_mode() && cluster.has_quorum() && !cluster.is_dc();
     if (follows_plan || dc_must_know) && now.since(shutdown.requested_at) >= repeat {
-        // Orders between nodes depend on which nodes are leaving, and so does the first plan of the next DC.
-        if shutdown.requested_at == Timestamp::ZERO && cluster.is_majority_mode() && !cluster.rules().is_empty() {
+        // Orders between nodes, the exits of the peers and the first plan of the next DC depend on which nodes are leaving.
+        if shutdown.requested_at == Timestamp::ZERO && cluster.is_majority_mode() {
             cluster.other_nodes().for_each(|peer| agreement.send_to(cluster, peer, &PeerMessage::WantsToLeave));
         }
         shutdown.requested_at = now;
@@ -152,7 +169,10 @@ pub(crate) fn finish_shutdown(
     shutdown: &mut Shutdown,
 ) {
     let holds_nothing = !resources.executor().may_have_active_resources();
-    let is_needed = shutdown.cluster_wide.as_ref().is_some_and(|together| is_vote_needed(cluster, together));
+    let is_needed = match &shutdown.cluster_wide {
+        Some(together) => is_vote_needed(cluster, together),
+        None => sustains_leaving_peer(cluster),
+    };
     let awaits_successor = leaving.is_still_member && leaving.has_successor;
     if holds_nothing && !shutdown.resources_stopped && !is_needed && !awaits_successor {
         shutdown.resources_stopped = true;

@@ -216,6 +216,27 @@ fn stopping_all_nodes_moves_nothing() {
     }
 }
 
+/// R-LEAVE-1. Harm: the idle nodes exit first, and the owner loses its lease in the middle of a slow stop.
+#[test]
+fn nodes_that_shut_down_together_keep_their_majority_until_everything_has_stopped() {
+    let services = ["db", "cache", "app", "web"];
+    for (count, owner) in [(3, A), (3, C), (5, B)] {
+        let mut cluster = TestCluster::new(count, vec![group(&[NODE_NAMES[owner]], services.map(script).to_vec())]);
+        cluster.start_all();
+        cluster.wait_for(ms(4000), "the group runs", |cluster| cluster.is_running(owner, "web"));
+        cluster.run(ms(1500));
+        for service in services {
+            cluster.set_agent_fault(owner, service, Some(hearth_sim::agent::AgentFault::Slow));
+        }
+
+        (0..count).for_each(|node| cluster.act(&hearth_sim::Act::Stop(node)));
+        cluster.wait_for(ms(4000), "the group stops", |cluster| !cluster.is_running(owner, "db"));
+        assert!(cluster.status(owner).quorum, "{}", cluster.report());
+        cluster.wait_for(ms(1000), "all daemons exit", |cluster| (0..count).all(|node| cluster.is_halted(node)));
+        cluster.assert_no_violations();
+    }
+}
+
 /// R-LEDGER-4, R-TAKE-1. Harm: a command leaves the cluster without nodes, or with two different node lists.
 #[test]
 fn an_unsafe_change_of_the_node_list_is_refused() {
