@@ -275,7 +275,7 @@ impl Executor {
         let recorded = resource.in_model
             || self.tracked_orphan(state, id).is_some()
             || state.active_flag(id, &self.local).is_some();
-        recorded || resource.op.is_some() || resource.is_active() || self.adoptable_resources.contains_key(id)
+        recorded || resource.op.is_some() || self.counts_as_active(id)
     }
 
     /// Returns the next batch of dirty resources, sorted by name. It includes all dirty resources of their components.

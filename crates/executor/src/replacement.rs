@@ -102,16 +102,9 @@ impl Executor {
         self.adoptable_resources.contains_key(id) || self.resources.get(id).is_some_and(LocalResource::is_active)
     }
 
-    fn active_removed_resource(&self, id: &ResourceId) -> Option<&LocalResource> {
-        self.resources.get(id).filter(|resource| !resource.in_model && self.counts_as_active(id))
-    }
-
-    /// Returns the removed resources that are still active on this node.
+    /// Returns the removed resources that are still active on this node, whether or not the cluster state knows them.
     fn removed_resources(&self) -> impl Iterator<Item = &LocalResource> + Clone {
-        self.cluster_state
-            .iter()
-            .flat_map(|state| state.orphaned_resources.keys())
-            .filter_map(|id| self.active_removed_resource(id))
+        self.resources.values().filter(|resource| !resource.in_model && self.counts_as_active(&resource.spec.id))
     }
 
     /// Returns the resources among `removed` that are the same service as `resource`, or have its agent, device or mount point. A

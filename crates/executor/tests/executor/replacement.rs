@@ -107,6 +107,26 @@ fn a_new_daemon_does_not_mistake_a_removed_member_for_its_replacement() {
     }
 }
 
+/// Harm: the same, if the cluster state has never contained the old mount, for example because a diverged epoch has won.
+#[test]
+fn a_new_daemon_does_not_mistake_an_unknown_mount_for_a_configured_one() {
+    let old = ExecutorFixture::with_running_groups(&["/old"]);
+    let mut fixture = ExecutorFixture::probed(&["/new db"]);
+    let mut model = resource_model(&["/new db"]);
+    model.groups[0].resources[0] = ResourceSpec { id: "/new".into(), ..resource_spec("/old") };
+    fixture.configure_model(model);
+    (fixture.running_resources, fixture.saved_started_resources) = (old.running_resources, old.saved_started_resources);
+    fixture.op_history.clear();
+    fixture.restart_daemon();
+    fixture.finish_op("probe /new", Some(OpOutcome::Ok));
+
+    fixture.admit_local_node();
+    fixture.set_permissions(old.permissions);
+    fixture.run_until_idle();
+    fixture.assign("/new");
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop /old", "start /new", "start db"]);
+}
+
 /// The sample is the list of started resources that a daemon has saved while `web` is stopping.
 #[test]
 fn a_stored_list_of_started_resources_keeps_the_order_of_a_replacement() {
