@@ -5,6 +5,9 @@
 
 use alloc::vec;
 
+use hearth_model::graph::Action;
+
+use crate::StopCause;
 use crate::solver::{ActionRef, Solver, Wait};
 
 impl Solver<'_> {
@@ -37,12 +40,21 @@ impl Solver<'_> {
 
     /// Returns true if `action` is `other`, or waits for it directly or indirectly.
     fn waits_for(&self, action: ActionRef, other: ActionRef) -> bool {
+        // No node waits for a stop that is only planned, so a restart that may not even happen is no reason to release it.
+        let is_only_planned = self.slots[other.slot].cause == Some(StopCause::Placement)
+            && !self.is_released(other)
+            && !self.slots[other.slot].loss.is_some();
+        let is_irrelevant = |next: ActionRef| {
+            self.has_ended(next)
+                || (is_only_planned && next.action == Action::Stop && !self.slots[next.slot].must_stop())
+        };
+
         let (mut stack, mut is_seen) = (vec![action], vec![false; 2 * self.slots.len()]);
         while let Some(next) = stack.pop() {
             if next == other {
                 return true;
             }
-            if !core::mem::replace(&mut is_seen[self.position(next)], true) {
+            if !core::mem::replace(&mut is_seen[self.position(next)], true) && !is_irrelevant(next) {
                 stack.extend(self.node(next).into_iter().flat_map(|node| &node.waits).filter_map(Wait::target));
             }
         }

@@ -16,13 +16,22 @@ impl Solver<'_> {
         for action in self.pending_actions() {
             let waits = match action.action {
                 Action::Start if self.can_start_wait(action.slot) => self.start_delays(action.slot, &stopping),
-                Action::Stop if !self.has_begun(action) => self.stop_delays(action.slot),
+                Action::Stop if !self.has_begun(action) && !self.restarts_in_vain(action.slot) => {
+                    self.stop_delays(action.slot)
+                }
                 _ => continue,
             };
             waits.into_iter().for_each(|wait| self.add_wait(action, wait));
         }
 
         (0..self.slots.len()).for_each(|slot| self.add_migration(slot));
+    }
+
+    /// Returns true if a node is restarting an instance that should leave it. Delaying the withdrawal would not delay the stop,
+    /// but only let the instance start there again.
+    fn restarts_in_vain(&self, slot: usize) -> bool {
+        let instance = self.slots[slot].instance;
+        instance.phase == Phase::Restarting && !instance.is_wanted
     }
 
     fn will_happen(&self, slot: usize, action: Action) -> bool {

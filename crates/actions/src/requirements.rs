@@ -131,7 +131,20 @@ impl Solver<'_> {
             for (dependent, position, need) in self.topology.dependents_of(index) {
                 let is_role = need.vertices == self.topology.vertex_of(dependent).instances.as_slice();
                 let mut is_active = false;
-                for slot in self.slots_on(dependent, need.same_node.then_some(node)) {
+                // A colocation that is new ties the two to one node only once the dependent has moved.
+                let is_astray = |slot: &usize| {
+                    let Slot { instance, .. } = &self.slots[*slot];
+                    instance.node != *node
+                        && instance.control == Control::Managed
+                        && instance.presence == Presence::Online
+                        && !self.providers(need, &instance.node).any(|other| self.slots[other].instance.is_active())
+                };
+                let may_stray = need.same_node
+                    && !is_role
+                    && self.topology.observer.is_none()
+                    && self.topology.resources[dependent].home.is_none();
+                let astray = self.slots_of(dependent).filter(|slot| may_stray && is_astray(slot));
+                for slot in self.slots_on(dependent, need.same_node.then_some(node)).chain(astray) {
                     let other = &self.slots[slot];
                     if other.instance.is_active() && !(is_role && other.instance.is_expendable) {
                         let is_forced = other.lost_needs.contains(&position);

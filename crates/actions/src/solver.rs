@@ -211,6 +211,13 @@ impl<'a> Solver<'a> {
         self.slots[slot].instance.phase == phase && self.is_local(slot)
     }
 
+    /// Returns true for the stop of a restart on another node, if that node has reported its end.
+    pub(crate) fn has_ended(&self, ActionRef { slot, action }: ActionRef) -> bool {
+        action == Action::Stop
+            && self.slots[slot].instance.phase == Phase::Restarting
+            && self.resource_of(slot).is_observed
+    }
+
     /// Returns true if the instance's node can perform the action without a further decision of the planner.
     pub(crate) fn is_released(&self, ActionRef { slot, action }: ActionRef) -> bool {
         let Slot { instance, cause, loss, .. } = &self.slots[slot];

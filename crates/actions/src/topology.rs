@@ -69,6 +69,8 @@ pub(crate) struct Resource {
     pub is_replacement: bool,
     /// True if a member of its group is unmanaged. The planner then leaves the whole group alone.
     pub is_pinned: bool,
+    /// True if its node reports whether the stop of a restart is still pending.
+    pub is_observed: bool,
     pub uses_capacity: bool,
     pub component: usize,
     /// The position in the component, which comes after those of all its predecessors.
@@ -221,6 +223,7 @@ impl<'a> TopologyBuilder<'a> {
             is_exclusive: false,
             is_replacement: false,
             is_pinned: false,
+            is_observed: self.graph.is_observed(spec),
             uses_capacity: false,
             component: 0,
             rank: 0,

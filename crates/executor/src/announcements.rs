@@ -59,6 +59,13 @@ impl Executor {
         !edges.remote_dependents.iter().all(is_only_here) && self.is_restarting(resource, evaluation)
     }
 
+    /// Returns true if other nodes may wait for the stop of a resource's group. Such an order names the first member, but also
+    /// applies when only the later ones restart.
+    fn is_group_observed(&self, resource: &LocalResource) -> bool {
+        let group = self.cluster_state.as_ref().and_then(|state| state.model.group(&resource.group));
+        group.and_then(|group| self.graph.edges(group.resources.first()?)).is_some_and(|edges| edges.is_observed)
+    }
+
     /// Returns true if a local restart must be reported to the cluster. Other nodes need the report to stop dependents,
     /// and to delay their own starts and promotions.
     pub(crate) fn should_report_restart(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> bool {
@@ -71,6 +78,7 @@ impl Executor {
                 .is_some_and(|state| state.wire_version >= hearth_cib::VERIFICATION_WIRE_VERSION);
         let is_awaited = self.graph.edges(&resource.spec).is_some_and(|edges| {
             edges.is_observed
+                || self.is_group_observed(resource)
                 || (edges.is_awaited_remotely && edges.remote_dependents.is_empty())
                 || self.promoted_roles_of(resource).next().is_some()
         });
@@ -123,7 +131,13 @@ impl Executor {
         };
         let is_unannounced =
             self.restart_concerns_peers(resource, evaluation) && is_outdated(&resource.spec.id, ResourceState::Started);
-        if is_unannounced || self.must_release_old_assignment(resource) {
+        // When management resumes, the planner may release a start on another node that is ordered before this one.
+        let has_just_resumed = action == Action::Start
+            && resource.stopped_in_maintenance
+            && self.cluster_state.as_ref().is_some_and(|state| {
+                state.action_forecast(&resource.spec.id, &self.local) == Some(ActionForecast::MayRestart)
+            });
+        if is_unannounced || has_just_resumed || self.must_release_old_assignment(resource) {
             return Some(OrderBlocker::transient("it is announcing its restart to the other nodes".into()));
         }
 
@@ -141,7 +155,9 @@ impl Executor {
         let mut has_doubts = None;
         for id in ids {
             let Some((resource, state)) = self.resources.get(id).zip(self.cluster_state.as_ref()) else { continue };
-            let is_observed = self.graph.is_observed(&resource.spec) || self.is_stalled_before_start(resource);
+            let is_observed = self.graph.is_observed(&resource.spec)
+                || self.is_group_observed(resource)
+                || self.is_stalled_before_start(resource);
             let agreed = state.action_forecast(id, &self.local);
             let is_reported =
                 state.wire_version >= OVERRIDES_WIRE_VERSION && state.active_flag(id, &self.local).is_some();
@@ -197,7 +213,9 @@ impl Executor {
                 Some(ActionForecast::MayRestart)
             }
             // The stop of a group is not complete while a later member is active.
-            ResourceIntent::Run if self.awaits_stop_of_member(id) => Some(ActionForecast::MayRestart),
+            ResourceIntent::Run if !resource.is_active() && self.awaits_stop_of_member(id) => {
+                Some(ActionForecast::MayRestart)
+            }
             ResourceIntent::Run | ResourceIntent::Keep | ResourceIntent::Stop => None,
         }
     }

@@ -47,7 +47,7 @@ impl Executor {
         let Some(op) = &resource.op else { return false };
         let (intent, must_stop) = (evaluation.intent(&resource.spec.id), evaluation.must_stop(&resource.spec.id));
         match op.action {
-            OpAction::Monitor => must_stop,
+            OpAction::Monitor => self.is_about_to_stop(&resource.spec.id, evaluation),
             // The result does not matter, because the resource will be started.
             OpAction::Probe => resource.is_reprobing() && intent == ResourceIntent::Run,
             // Adding an address or waiting for a check can be cancelled without leaving partial changes.

@@ -188,6 +188,16 @@ impl Executor {
                 false => ReportKind::ProbeFailed { code, message },
             };
             self.outbox.push(id, op.applied_index, report);
+            self.monitor_instance_of_role(id);
+        }
+    }
+
+    /// Checks a clone instance at once after its promoted role has failed, so that no dependent starts on a dead service.
+    fn monitor_instance_of_role(&mut self, role: &ResourceId) {
+        let instance = self.resources.get(role).and_then(|role| self.instance_of_role(role));
+        if let Some(id) = instance.map(|instance| instance.spec.id.clone()) {
+            self.index.mark_dirty(&id);
+            self.resources.entry(id).and_modify(|instance| instance.needs_monitor = true);
         }
     }
 }

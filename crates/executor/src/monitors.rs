@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_model::graph::Operation;
+use hearth_model::graph::{Action, Operation};
 use hearth_types::{OpAction, ResourceId, Timestamp};
 
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
@@ -10,6 +10,13 @@ use crate::local::{LocalResource, ResourcePhase};
 use crate::{Executor, ExecutorOutput};
 
 impl Executor {
+    /// Returns true if a resource needs no further monitor. One whose stop cannot happen may keep running for a long time.
+    pub(crate) fn is_about_to_stop(&self, id: &ResourceId, evaluation: &ResourceEvaluation) -> bool {
+        let can_stop =
+            || self.index.actions.pending(id, &self.local, Action::Stop).is_some_and(|stop| stop.is_possible);
+        evaluation.must_stop(id) && (!self.has_lease || can_stop())
+    }
+
     pub(crate) fn monitor_if_due(
         &mut self,
         now: Timestamp,
@@ -17,9 +24,10 @@ impl Executor {
         evaluation: &ResourceEvaluation,
         out: &mut Vec<ExecutorOutput>,
     ) {
-        let is_paused = evaluation.intent(id) == ResourceIntent::HandsOff && !self.is_only_monitored(id);
+        let is_paused = (evaluation.intent(id) == ResourceIntent::HandsOff && !self.is_only_monitored(id))
+            || self.is_about_to_stop(id, evaluation);
         let Some(resource) = self.resources.get_mut(id) else { return };
-        if resource.state != ResourcePhase::Running || resource.op.is_some() || is_paused || evaluation.must_stop(id) {
+        if resource.state != ResourcePhase::Running || resource.op.is_some() || is_paused {
             return;
         }
 

@@ -40,7 +40,7 @@ pub(crate) struct PlacementFacts {
     /// The clones whose promotion scores choose only the roles, and not the nodes of the instances.
     pub(crate) role_only_clones: Vec<usize>,
     /// The clones that may be promoted only on certain nodes. The flag is true where no promotion score is needed.
-    pub(crate) kept_promotions: BTreeMap<usize, BTreeMap<usize, bool>>,
+    pub(crate) provisional_primaries: BTreeMap<usize, BTreeMap<usize, bool>>,
 }
 
 /// The cause of a change to a node's score.
@@ -339,8 +339,9 @@ impl<'a> Allocator<'a> {
         let current = self.current_node(item);
         // Nothing can leave a frozen node. Planning such a move would only stop the dependents on other nodes.
         let frozen = current.filter(|node| self.facts.frozen_nodes.contains(node));
+        let unmerged = (is_instance && frozen.is_none()).then(|| self.score_row(item).to_vec());
         if frozen.is_none() {
-            self.merge_dependent_scores(item, is_instance);
+            self.merge_dependent_scores(item, is_instance, true);
         }
         if self.indexed.stopped[member] {
             self.score_row_mut(item).fill(-INFINITY);
@@ -353,6 +354,15 @@ impl<'a> Allocator<'a> {
             let kept = frozen.filter(|node| self.score_row(item)[*node] >= 0);
             let best = kept.or_else(|| self.best_node(item, current, preferred.or(most_free)));
             self.assign(item, best, false);
+        }
+
+        // An unmanaged dependent holds an instance on its node, but must not draw the resources of a promoted role there.
+        if let (Some(row), Allocation { node: Some(node), score: INFINITY, .. }) =
+            (unmerged, self.states[item].allocation)
+        {
+            self.score_row_mut(item).copy_from_slice(&row);
+            self.merge_dependent_scores(item, true, false);
+            self.states[item].allocation.score = self.score_row(item)[node].max(0);
         }
         self.states[item].in_progress = false;
     }
@@ -383,8 +393,7 @@ impl<'a> Allocator<'a> {
             return Some(node);
         }
 
-        let is_provisional = !self.facts.kept_promotions.is_empty();
-        let stays = current.filter(|node| (row[best] > 0 || is_provisional) && row[*node] == row[best]);
+        let stays = current.filter(|node| row[best] > 0 && row[*node] == row[best]);
         Some(stays.unwrap_or(best))
     }
 

@@ -56,7 +56,7 @@ impl<'a> ScoringEngine<'a> {
             outranked,
             promotion_ranks,
             role_only_clones: Vec::new(),
-            kept_promotions: BTreeMap::new(),
+            provisional_primaries: BTreeMap::new(),
         };
         ScoringEngine { indexed, facts, members }
     }
@@ -146,10 +146,15 @@ impl<'a> ScoringEngine<'a> {
         self.facts.role_only_clones = units.to_vec();
     }
 
-    /// Promotes a clone only on the nodes in `primaries`. The flag is true where no promotion score is needed. Such a
-    /// placement is provisional, so it moves nothing between nodes with equal scores.
+    /// Promotes a clone only on the nodes in `primaries`. The flag is true where no promotion score is needed.
     pub fn keep_promotions(&mut self, unit: usize, primaries: BTreeMap<usize, bool>) {
-        self.facts.kept_promotions.insert(unit, primaries);
+        self.facts.provisional_primaries.insert(unit, primaries);
+        self.suspend_balancing();
+    }
+
+    /// Keeps resources from moving between nodes with equal scores. The load that decides such a move is about to change.
+    pub fn suspend_balancing(&mut self) {
+        self.indexed.primitives.iter_mut().for_each(|primitive| primitive.stickiness = primitive.stickiness.max(1));
     }
 
     /// Sets a node attribute that an agent or an operator has set at run time.

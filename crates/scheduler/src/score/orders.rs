@@ -62,6 +62,7 @@ pub(crate) fn place_with_orders<'a>(
     explain: bool,
 ) -> OrderedPlacement<'a> {
     let mut banned: BTreeSet<StrandedInstance> = BTreeSet::new();
+    let mut lifted = BTreeSet::new();
     loop {
         let mut allocator = Allocator::new(indexed, facts, explain);
         for instance in &banned {
@@ -76,6 +77,15 @@ pub(crate) fn place_with_orders<'a>(
 
         let count = banned.len();
         banned.extend(stranded);
+        if banned.len() > count {
+            continue;
+        }
+
+        // A later ban may have moved the predecessor to the node after all. Each ban is lifted only once, so the loop ends.
+        banned.retain(|ban| {
+            let predecessors = &running[indexed.units[ban.predecessor].members.end - 1];
+            !(predecessors.iter().any(|(node, _)| *node == ban.node) && lifted.insert(*ban))
+        });
         if banned.len() == count {
             return OrderedPlacement { allocator, running, stop_reasons };
         }

@@ -198,9 +198,12 @@ impl<'a> PlacementContext<'a> {
         let held =
             limits.filter_map(|(group, first)| Some((first.clone(), state.assignments.get(group)?.node.clone())));
         for key in &stalled.map(|(key, _)| key.clone()).chain(held).collect::<Vec<_>>() {
-            let is_stopped = matches!(state.states.get(key), None | Some(ResourceState::Stopped));
+            let must_start = matches!(
+                state.states.get(key),
+                None | Some(ResourceState::Stopped | ResourceState::Failed | ResourceState::Stale)
+            );
             let node_index = state.node_order.iter().position(|node| *node == key.1);
-            if let Some((spec, node_index)) = state.spec(&key.0).zip(node_index).filter(|_| is_stopped) {
+            if let Some((spec, node_index)) = state.spec(&key.0).zip(node_index).filter(|_| must_start) {
                 engine.set_stalled(spec.primitive(), node_index, spec.is_promoted_role());
             }
         }
@@ -287,7 +290,12 @@ impl<'a> PlacementContext<'a> {
             match obstacle {
                 None => engine.set_online(node_index),
                 // The groups on this node wait until the obstacle has gone.
-                Some(obstacle) if obstacle.eviction.is_none() => engine.freeze_node(node_index),
+                Some(obstacle) if obstacle.eviction.is_none() => {
+                    engine.freeze_node(node_index);
+                    if self.cluster_state.is_admitted(&self.cluster_state.node_order[node_index]) {
+                        engine.suspend_balancing();
+                    }
+                }
                 Some(_) => {}
             }
         }

@@ -27,13 +27,22 @@ pub(super) struct MergeOptions {
     pub(super) pins_unmanaged: bool,
 }
 
+/// The chain of colocations that has led to an item.
+#[derive(Clone, Copy)]
+struct MergePath {
+    /// The first constraint of the chain.
+    constraint: Option<usize>,
+    /// True if no colocation of the chain is optional.
+    is_mandatory: bool,
+}
+
 /// A step of the depth-first traversal that merges scores.
 enum MergeStep {
     /// Visits an item. The fields are the item, the factor for its scores, whether it may be skipped, and the
-    /// constraint that led to it.
-    Enter(usize, f32, bool, Option<usize>),
+    /// path to it.
+    Enter(usize, f32, bool, MergePath),
     /// Continues with the colocations of a group whose members have been visited.
-    AfterGroup(usize, f32, Option<usize>),
+    AfterGroup(usize, f32, MergePath),
     /// Leaves an item after everything that it leads to has been visited. The flag is true if its own scores were
     /// merged.
     Leave(usize, bool),
@@ -114,7 +123,7 @@ impl Allocator<'_> {
     }
 
     /// Adds the preferences of a primitive's dependents, each scaled by the weight of its colocation.
-    pub(super) fn merge_dependent_scores(&mut self, item: usize, is_instance: bool) {
+    pub(super) fn merge_dependent_scores(&mut self, item: usize, is_instance: bool, pins_unmanaged: bool) {
         let colocations = self.colocations(item).as_primary.clone();
         if colocations.is_empty() {
             return;
@@ -126,8 +135,7 @@ impl Allocator<'_> {
             return;
         }
 
-        let options =
-            MergeOptions { is_optional: true, only_positive: false, toward_primaries: false, pins_unmanaged: true };
+        let options = MergeOptions { is_optional: true, only_positive: false, toward_primaries: false, pins_unmanaged };
         for index in colocations {
             let edge = self.edge(index);
             self.merge_colocated_scores(item, edge.dependent, &mut row, edge.factor(), options, edge.constraint);
@@ -146,10 +154,9 @@ impl Allocator<'_> {
         options: MergeOptions,
         constraint: Option<usize>,
     ) {
-        let mut stack = vec![MergeStep::Enter(item, factor, options.is_optional, constraint)];
+        let via = MergePath { constraint, is_mandatory: factor.abs() >= 1.0 };
+        let mut stack = vec![MergeStep::Enter(item, factor, options.is_optional, via)];
         let mut merged = vec![0; row.len()];
-        // An optional colocation must not become mandatory through the colocations behind it, such as those in a group.
-        let pins_unmanaged = options.pins_unmanaged && factor.abs() >= 1.0;
         while let Some(next) = stack.pop() {
             match next {
                 MergeStep::Enter(item, factor, is_optional, via) => {
@@ -167,15 +174,24 @@ impl Allocator<'_> {
                         continue;
                     }
 
+                    // A resource that becomes unmanaged must not drive a clone instance from its node.
+                    let repels_instance = factor < 0.0
+                        && receiver >= self.indexed.items.len()
+                        && self.current_node(receiver) == self.current_node(item);
+                    let pin = (options.pins_unmanaged && via.is_mandatory).then_some(if repels_instance {
+                        0
+                    } else {
+                        INFINITY
+                    });
                     let has_allowed_node = add_scaled_scores(
                         row,
-                        &self.propagated_scores(item, pins_unmanaged && factor.abs() >= 1.0),
+                        &self.propagated_scores(item, pin),
                         factor,
                         options.only_positive,
                         &mut merged,
                     );
                     if has_allowed_node || !is_optional {
-                        if let (Some(constraint), Some(_)) = (via, &self.trace) {
+                        if let (Some(constraint), Some(_)) = (via.constraint, &self.trace) {
                             let before = row.to_vec();
                             self.trace_changes(receiver, &merged, &before, ScoreSource::Dependent(constraint));
                         }
@@ -209,13 +225,13 @@ impl Allocator<'_> {
         }
     }
 
-    /// Returns the scores that an item passes on through a colocation. If the colocation is mandatory, an unmanaged
-    /// primitive gives its current node an infinite score, because it cannot move to follow its primary.
-    fn propagated_scores(&self, item: usize, is_mandatory: bool) -> Cow<'_, [i32]> {
+    /// Returns the scores that an item passes on through a colocation. An unmanaged primitive gives its current
+    /// node the score `pin`, because it cannot move to follow its primary.
+    fn propagated_scores(&self, item: usize, pin: Option<i32>) -> Cow<'_, [i32]> {
         let (entry, mut row) = (self.item(item), Cow::Borrowed(self.score_row(item)));
         let is_fixed = entry.kind == ItemKind::Primitive && self.indexed.unmanaged[entry.members.start];
-        if let Some(node) = (is_fixed && is_mandatory).then(|| self.current_node(item)).flatten() {
-            row.to_mut()[node] = INFINITY;
+        if let Some((node, pin)) = is_fixed.then(|| self.current_node(item)).flatten().zip(pin) {
+            row.to_mut()[node] = pin;
         }
         row
     }
@@ -226,7 +242,7 @@ impl Allocator<'_> {
         item: usize,
         factor: f32,
         options: MergeOptions,
-        via: Option<usize>,
+        via: MergePath,
         stack: &mut Vec<MergeStep>,
     ) {
         let colocations = self.colocations(item);
@@ -234,7 +250,9 @@ impl Allocator<'_> {
         for edge in edges.iter().rev().map(|index| self.edge(*index)) {
             let next = if options.toward_primaries { edge.primary } else { edge.dependent };
             let sign = if factor < 0.0 { -1.0 } else { 1.0 };
-            stack.push(MergeStep::Enter(next, sign * edge.factor(), true, via.or(edge.constraint)));
+            let is_mandatory = via.is_mandatory && edge.weight.abs() >= INFINITY;
+            let via = MergePath { constraint: via.constraint.or(edge.constraint), is_mandatory };
+            stack.push(MergeStep::Enter(next, sign * edge.factor(), true, via));
         }
     }
 

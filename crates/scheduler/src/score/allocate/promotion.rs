@@ -55,7 +55,7 @@ impl Allocator<'_> {
             let Some(node) = self.instance_allocation(instance).and_then(|allocation| allocation.node) else {
                 continue;
             };
-            let agent_score = match self.facts.kept_promotions.get(&unit).map(|primaries| primaries.get(&node)) {
+            let agent_score = match self.facts.provisional_primaries.get(&unit).map(|primaries| primaries.get(&node)) {
                 _ if !unit_info.may_promote => -INFINITY,
                 Some(None) => -INFINITY,
                 Some(Some(true)) => self.agent_score(instance, node).unwrap_or(0),
@@ -103,7 +103,9 @@ impl Allocator<'_> {
             let is_frozen = node.is_some_and(|node| self.facts.frozen_nodes.contains(&node));
             let is_deferred = is_frozen && !primaries.is_empty() && !was_promoted(self, instance);
             let is_kept = is_frozen && primaries.contains(&instance);
-            let rank = (!is_kept, is_deferred, rank_of(node).0);
+            // The missing scores of one clone reach the others through colocations.
+            let awaits_scores = !self.facts.provisional_primaries.is_empty() && primaries.contains(&instance);
+            let rank = (!is_kept, is_deferred, rank_of(node).0, !awaits_scores);
             candidates.push((
                 (rank, -priority, deficit, !was_promoted(self, instance), self.instance_sort_key(batch, instance)),
                 instance,

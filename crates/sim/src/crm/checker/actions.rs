@@ -91,17 +91,16 @@ impl JournalChecker {
         }
     }
 
-    /// Returns true if a start on another node has become possible only a moment ago, because another start has ended.
+    /// Returns true if an action on another node has become possible only a moment ago, because a start has ended.
     /// The daemon on `node` may have released its own action before it learnt of that.
-    pub(super) fn is_unforeseen_start(&self, other: &Instance, state: &InstanceState, node: usize) -> bool {
+    pub(super) fn is_unforeseen_action(&self, other: &Instance, state: &InstanceState, node: usize) -> bool {
         let has_enabled_it = |(at, completed): &(Timestamp, Instance)| {
             let unit = |instance: &Instance| self.design.primitive(&instance.name).map(|(unit, _)| unit.name.as_str());
             let connected = self.design.connected_resources(Vec::from_iter(unit(other)));
             (*at..=*at + LOCAL_ACTION_DELAY).contains(&state.since)
                 && unit(completed).is_some_and(|unit| connected.contains(&unit))
         };
-        state.phase == InstancePhase::Starting
-            && other.node != node
+        other.node != node
             && self.now.since(state.since) < LOCAL_ACTION_DELAY
             && self.activity.completed_starts.iter().any(has_enabled_it)
     }
@@ -112,7 +111,7 @@ impl JournalChecker {
             let seems_up =
                 self.predecessors(edge, node).any(|(predecessor, state)| self.may_seem_up(predecessor, state, node));
             let is_starting = self.predecessors(edge, node).any(|(predecessor, state)| {
-                state.phase == InstancePhase::Starting && !self.is_unforeseen_start(predecessor, state, node)
+                state.phase == InstancePhase::Starting && !self.is_unforeseen_action(predecessor, state, node)
             });
             instance.is_instance_of(&edge.then) && !seems_up && (edge.kind != OrderKind::Optional || is_starting)
         };
@@ -135,13 +134,27 @@ impl JournalChecker {
         self.binding_edges.iter().filter(is_broken).cloned().collect()
     }
 
+    /// Returns false if the instance's group has an unmanaged member, or if that holds for one of its dependents.
+    fn can_stop(&self, instance: &Instance) -> bool {
+        let is_needed = |edge: &&OrderEdge| edge.kind == OrderKind::Mandatory && instance.is_instance_of(&edge.first);
+        let edges = self.binding_edges.iter().filter(is_needed);
+        let mut dependents = edges.flat_map(|edge| {
+            let is_served = |other: &&Instance| {
+                other.is_instance_of(&edge.then) && (!edge.same_node || other.node == instance.node)
+            };
+            self.states.keys().filter(is_served)
+        });
+        let mut members = self.design.primitive(&instance.name).into_iter().flat_map(|(unit, _)| &unit.members);
+        members.all(|member| self.design.is_managed(&member.name, instance.node))
+            && dependents.all(|dependent| self.can_stop(dependent))
+    }
+
     fn check_stop(&self, instance: &Instance, description: &str) -> Option<Violation> {
         // Stopping an instance that is already stopped, or has never come up, cannot harm a dependent.
         self.states.get(instance).filter(|state| !state.has_never_run())?;
 
         let is_isolated = |node: usize| self.isolated_nodes.contains(&node);
         let loses_lease = self.outage.is_some() && is_isolated(instance.node) && self.design.nodes > 2;
-        // Only `hearth stop --all` keeps the majority until all resources have stopped.
         let has_no_majority =
             matches!(self.outage, Some(Outage::Shutdown(..))) && self.exited_nodes.len() * 2 >= self.design.nodes;
         let is_isolated = |node: usize| is_isolated(node) || has_no_majority;
@@ -161,11 +174,11 @@ impl JournalChecker {
                 _ if dependent.node != instance.node && (is_isolated(instance.node) || is_isolated(dependent.node)) => {
                     false
                 }
-                // A node that shuts down does not wait for an unmanaged resource on a node that stays.
+                // A node that shuts down does not wait for a resource that cannot stop on a node that stays.
                 OrderKind::Mandatory => {
                     !self.down_nodes.contains(&instance.node)
                         || dependent.node == instance.node
-                        || self.design.is_managed(&dependent.name, dependent.node)
+                        || self.can_stop(dependent)
                 }
                 OrderKind::Optional => loses_lease || self.states[dependent].phase == InstancePhase::Stopping,
                 OrderKind::StartOnly => false,

@@ -4,7 +4,7 @@ use super::actions::LOCAL_ACTION_DELAY;
 use super::edges::OrderEdge;
 use super::{InstancePhase, JournalChecker, Violation, ViolationKind};
 use crate::act::{Act, FeatureAct};
-use crate::crm::design::{Constraint, OrderKind, Role, Score};
+use crate::crm::design::{Constraint, ConstraintTarget, OrderKind, Role, Score};
 use crate::crm::event::{DesignEdit, MetaFlag, PlanEvent};
 use crate::crm::journal::{AgentAction, Instance};
 use crate::layout::ms;
@@ -47,6 +47,8 @@ pub(super) struct EpisodeActivity {
     /// True if the previous episode was an outage.
     pub follows_outage: bool,
     pub failed_instances: BTreeSet<Instance>,
+    /// The group members that were absent at the beginning, although a later member was active.
+    pub missing_members: BTreeSet<Instance>,
     pub stops: Vec<RecordedStop>,
     starts: Vec<(Timestamp, Instance)>,
     /// The starts that have succeeded, with the time of their end.
@@ -85,6 +87,16 @@ impl EpisodeActivity {
 }
 
 impl JournalChecker {
+    /// Returns the group members that are absent although a later member is active, as an unmanaged dependent can cause.
+    pub(super) fn missing_members(&self) -> BTreeSet<Instance> {
+        let earlier = self.states.keys().flat_map(|later| {
+            let members = self.design.primitive(&later.name).into_iter().flat_map(|(unit, _)| &unit.members);
+            let members = members.take_while(|member| member.name != later.name);
+            members.map(|member| Instance { name: member.name.clone(), ..later.clone() })
+        });
+        earlier.filter(|instance| !self.states.contains_key(instance)).collect()
+    }
+
     pub(super) fn record_start(&mut self, instance: &Instance) {
         self.activity.starts.push((self.now, instance.clone()));
     }
@@ -120,6 +132,19 @@ impl JournalChecker {
         let activity = &self.activity;
         let required = activity.stops.iter().filter(|stop| stop.is_required).map(|stop| &stop.instance);
         let mut explained: BTreeSet<&Instance> = activity.failed_instances.iter().chain(required).collect();
+        // The dependents of a disabled instance stop first, even if an unmanaged one then keeps that instance running.
+        // The maintenance of one node does not suspend the `target-role` of a clone.
+        let is_managed = |Instance { name, node, .. }: &&Instance| {
+            let is_cloned = self.design.primitive(name).is_some_and(|(unit, _)| unit.clone.is_some());
+            self.design.is_managed(name, *node) || (is_cloned && self.design.node_in_maintenance == Some(*node))
+        };
+        explained.extend(
+            self.states
+                .keys()
+                .filter(is_managed)
+                .filter(|instance| self.design.must_leave_node(&instance.name, instance.node)),
+        );
+
         let primitives = explained.iter().filter_map(|instance| self.design.primitive(&instance.name));
         let units = primitives.map(|(unit, _)| unit.name.as_str());
         let connected = self.design.connected_resources(units.collect());
@@ -141,21 +166,16 @@ impl JournalChecker {
         let was_withheld = |instance: &&Instance| {
             let is_first_start = !activity.stops.iter().any(|stop| stop.instance == **instance);
             !self.previous_design.is_enabled(&instance.name)
+                || activity.missing_members.contains(instance)
                 || (is_first_start && !self.previous_design.is_managed(&instance.name, instance.node))
         };
         explained.extend(started.filter(was_withheld));
 
-        // The dependents of a disabled instance stop first, even if an unmanaged one then keeps that instance running.
-        let is_managed = |instance: &&Instance| self.design.is_managed(&instance.name, instance.node);
-        explained.extend(
-            self.states
-                .keys()
-                .filter(is_managed)
-                .filter(|instance| self.design.must_leave_node(&instance.name, instance.node)),
-        );
-
         let is_overtaken = |stop: &&RecordedStop| may_move(&stop.instance) && self.is_overtaken_by_failure(stop);
         explained.extend(activity.stops.iter().filter(is_overtaken).map(|stop| &stop.instance));
+        explained.extend(
+            activity.stops.iter().filter(|stop| self.precedes_return_of_primary(stop)).map(|stop| &stop.instance),
+        );
         self.add_dependents(&mut explained);
 
         let violation = |stop: &RecordedStop| {
@@ -165,6 +185,17 @@ impl JournalChecker {
         let needless = activity.stops.iter().filter(|stop| !explained.contains(&stop.instance)).map(violation);
         let premature = activity.stops.iter().filter(|stop| self.undoes_early_promotion(stop)).map(violation);
         needless.chain(premature).collect()
+    }
+
+    /// Returns true if a resource that is colocated with a promoted role stops after an outage, before anything is promoted again.
+    fn precedes_return_of_primary(&self, stop: &RecordedStop) -> bool {
+        let Some((unit, _)) = self.design.primitive(&stop.instance.name) else { return false };
+        let is_tied = |(score, with)| score == Score::Always && self.design.is_tied_to_promotion(with);
+        let is_earlier_promotion =
+            |(at, started): &(Timestamp, Instance)| started.role == Role::Promoted && *at < stop.at;
+        self.activity.follows_outage
+            && self.design.colocations(unit).any(is_tied)
+            && !self.activity.completed_starts.iter().any(is_earlier_promotion)
     }
 
     /// Adds the instances that have to stop together with those in the set.
@@ -197,29 +228,53 @@ impl JournalChecker {
             return false;
         };
 
-        // The stop of a clone with `notify` begins with its notifications, which the journal does not show.
-        let delay = if unit.clone.is_some_and(|clone| clone.notify) { NOTIFICATION_TIME } else { LOCAL_ACTION_DELAY };
+        // A group leaves its node as a whole, beginning with its last member.
+        let is_of_group = |other: &&RecordedStop| {
+            other.instance.node == stop.instance.node
+                && unit.members.iter().any(|member| member.name == other.instance.name)
+        };
+        let began_at = activity.stops.iter().find(is_of_group).map_or(stop.at, |first| first.at);
+        let delay = self.decision_delay(&stop.instance);
         // Without stickiness, the number of resources on each node also decides.
         let connected = design.connected_resources(vec![&unit.name]);
         let relevant_unit = |(at, other): &(Timestamp, Instance)| {
             let (other_unit, _) = design.primitive(&other.name).filter(|_| other.role == Role::Started)?;
             let was_stopped = activity.stops.iter().any(|earlier| earlier.instance == *other && earlier.at <= stop.at);
-            let is_meanwhile = *at + delay >= stop.at && (at <= restarted_at || was_stopped);
+            let is_meanwhile = *at + delay >= began_at && (at <= restarted_at || was_stopped);
             let has_influence = design.stickiness == 0 || connected.contains(&other_unit.name.as_str());
             (is_meanwhile && has_influence && other_unit != unit).then_some(&other_unit.name)
         };
         let is_followed = |clone: &String| {
+            let options = design.unit(clone).and_then(|unit| unit.clone);
+            let is_placed_by_score = options.is_some_and(|clone| clone.promoted_max > 0 && clone.max.is_some());
             design.constraints.iter().any(|constraint| match constraint {
                 Constraint::Colocation(_, _, first) | Constraint::Order(first, OrderKind::Mandatory, _) => {
-                    first.unit == *clone && first.role == Role::Promoted
+                    first.unit == *clone && (first.role == Role::Promoted || is_placed_by_score)
                 }
                 _ => false,
             })
         };
-        let recoveries =
-            activity.completed_starts.iter().filter(|(_, started)| activity.failed_instances.contains(started));
+        // A resource may have made room for a failover, which then goes to the instance that replaces the lost one.
+        let is_failing_over = |(score, with): (Score, &ConstraintTarget)| {
+            let is_member =
+                |instance: &Instance| design.primitive(&instance.name).is_some_and(|(unit, _)| unit.name == with.unit);
+            score == Score::Never
+                && design.is_tied_to_promotion(with)
+                && activity.starts.iter().any(|(_, started)| is_member(started))
+        };
+        let has_made_room = design.colocations(unit).any(is_failing_over);
+        let recoveries = activity
+            .completed_starts
+            .iter()
+            .filter(|(_, started)| has_made_room || activity.failed_instances.contains(started));
         activity.failed_starts.iter().any(|start| relevant_unit(start).is_some())
             || recoveries.filter_map(relevant_unit).any(is_followed)
+    }
+
+    /// Returns the longest time from a decision to its action. The journal does not show the notifications in between.
+    fn decision_delay(&self, instance: &Instance) -> Duration {
+        let clone = self.design.primitive(&instance.name).and_then(|(unit, _)| unit.clone);
+        if clone.is_some_and(|clone| clone.notify) { NOTIFICATION_TIME } else { LOCAL_ACTION_DELAY }
     }
 
     /// Returns the order edges along which a restart may propagate. A direct or indirect colocation with a promoted
@@ -268,11 +323,19 @@ impl JournalChecker {
         let promotion = starts.iter().find(|(promoted_at, started)| started == instance && promoted_at < at);
         let Some((promoted_at, _)) = promotion.filter(|_| instance.role == Role::Promoted) else { return false };
 
+        // A promotion does not wait for a node that has yet to join.
+        let had_joined = |node: usize| {
+            let is_sign_of_life = |(at, started): &(Timestamp, Instance)| {
+                started.node == node && *at + self.decision_delay(instance) <= *promoted_at
+            };
+            !self.activity.follows_outage || starts.iter().any(is_sign_of_life)
+        };
         let takes_over = |(started_at, started): &(Timestamp, Instance)| {
             let has_ended =
                 |(at, other): &(Timestamp, Instance)| other == started && (started_at..promoted_at).contains(&at);
             let had_begun = started.name == instance.name && started.role == Role::Started && started_at <= promoted_at;
-            let was_starting = had_begun && !self.activity.completed_starts.iter().any(has_ended);
+            let was_starting =
+                had_begun && had_joined(started.node) && !self.activity.completed_starts.iter().any(has_ended);
             was_starting && started.node != instance.node && self.is_up(&started.name, Role::Promoted, started.node)
         };
 

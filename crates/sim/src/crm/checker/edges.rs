@@ -69,6 +69,14 @@ impl CrmDesign {
         })
     }
 
+    /// Returns true if a chain of mandatory orders leads from one top-level resource to another.
+    pub(super) fn is_needed_by(&self, earlier: &str, later: &str) -> bool {
+        self.constraints.iter().any(|constraint| {
+            let Constraint::Order(first, OrderKind::Mandatory, then) = constraint else { return false };
+            first.unit == earlier && (then.unit == later || self.is_needed_by(&then.unit, later))
+        })
+    }
+
     /// Returns the colocations in which the resource is the dependent.
     pub(super) fn colocations<'a>(
         &'a self,
@@ -80,10 +88,16 @@ impl CrmDesign {
         })
     }
 
-    /// Returns true if the target is a promoted role, or if mandatory colocations tie it to a promoted role.
+    /// Returns true if the target is a promoted role, or if mandatory constraints tie it to a promoted role.
     pub(super) fn is_tied_to_promotion(&self, target: &ConstraintTarget) -> bool {
-        let is_tied = |(score, with)| score == Score::Always && self.is_tied_to_promotion(with);
-        target.role == Role::Promoted || self.unit(&target.unit).is_some_and(|unit| self.colocations(unit).any(is_tied))
+        let is_tied = |constraint: &Constraint| match constraint {
+            Constraint::Colocation(unit, Score::Always, first)
+            | Constraint::Order(first, OrderKind::Mandatory, ConstraintTarget { unit, role: Role::Started }) => {
+                *unit == target.unit && self.is_tied_to_promotion(first)
+            }
+            _ => false,
+        };
+        target.role == Role::Promoted || self.constraints.iter().any(is_tied)
     }
 
     /// Returns true if the primitive is configured and enabled. `target-role=Stopped` disables it when set on the

@@ -186,9 +186,10 @@ impl JournalChecker {
         }
 
         let mut idle = (0..self.design.nodes).filter(|node| running.len() < limit && !running.contains(node));
-        // As in Pacemaker, the failure of any member bans the whole instance of a cloned group.
+        // As in Pacemaker, the failure of any member bans the whole instance of a cloned group. A failed promotion bans the role.
         let is_banned = |node: usize| {
-            unit.clone.is_some() && !unit.enabled_members().iter().all(|member| self.is_available(&member.name, node))
+            let is_whole = unit.enabled_members().iter().all(|member| self.is_available(&member.name, node));
+            (unit.clone.is_some() && !is_whole) || (role == Role::Promoted && self.failed_promotions.contains(&node))
         };
         let node = idle.find(|node| self.could_run(unit, name, role, *node) && !is_banned(*node))?;
         let text = format!("{name} could be {role:?} on {}, but is not", node_name(node));

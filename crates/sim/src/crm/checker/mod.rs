@@ -24,6 +24,8 @@ use std::time::Duration;
 
 /// The time after which the other nodes know that a node has lost power: the deadtime, an election and the fencing.
 const NODE_LOSS_KNOWN_AFTER: Duration = ms(2500);
+/// The time from a daemon's decision to exit until it does so, which is two heartbeats, plus the delay of a message.
+const EXIT_DELAY: Duration = ms(410);
 
 /// The rule that was broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -144,7 +146,7 @@ pub struct JournalChecker {
     in_node_maintenance: BTreeSet<String>,
     /// The nodes that have no power or are shutting down.
     down_nodes: BTreeSet<usize>,
-    /// The nodes whose daemons have completed a shutdown.
+    /// The nodes that completed their shutdown before they could know that all others would follow.
     exited_nodes: BTreeSet<usize>,
     /// The nodes that may lose their lease.
     isolated_nodes: BTreeSet<usize>,
@@ -305,7 +307,12 @@ impl JournalChecker {
                     }
                 }
             }
-            JournalFact::DaemonExited(node) => _ = self.exited_nodes.insert(*node),
+            JournalFact::DaemonExited(node) => {
+                if let Some(Outage::Shutdown(_, pause)) = self.outage {
+                    let last_began_at = self.activity.last_event_at + pause * (self.design.nodes as u32 - 1);
+                    self.exited_nodes.extend((entry.at < last_began_at + EXIT_DELAY).then_some(*node));
+                }
+            }
             JournalFact::DaemonStarted(node) => {
                 self.exited_nodes.remove(node);
                 if self.down_nodes.remove(node) {
@@ -344,6 +351,7 @@ impl JournalChecker {
             }
             AgentAction::Stop => {
                 self.record_stop(instance);
+                self.forget_unnoticed_gap(instance);
                 if let Some(state) = self.states.get_mut(instance).filter(|state| state.is_active()) {
                     (state.phase, state.since) = (InstancePhase::Stopping, self.now);
                     self.break_edges(instance);
@@ -411,6 +419,18 @@ impl JournalChecker {
         }
     }
 
+    /// Expects no restart for a death that no monitor has found before the stop, if another instance is serving the dependent.
+    fn forget_unnoticed_gap(&mut self, stopping: &Instance) {
+        if self.states.get(stopping).is_none_or(|state| state.phase != InstancePhase::Lost(None)) {
+            return;
+        }
+        for edge in self.binding_edges.iter().filter(|edge| stopping.is_instance_of(&edge.first) && !edge.same_node) {
+            if self.stranded_dependents(edge, stopping).is_empty() {
+                self.states.values_mut().for_each(|state| state.broken_edges.retain(|broken| broken != edge));
+            }
+        }
+    }
+
     /// Returns the instances of a vertex that can serve a dependent on `node`.
     fn predecessors<'a>(
         &'a self,
@@ -454,6 +474,7 @@ impl JournalChecker {
         violations.extend(self.needless_stops());
 
         self.activity = EpisodeActivity::default();
+        self.activity.missing_members = self.missing_members();
         self.activity.follows_outage = self.outage.is_some();
         if self.outage.is_none() {
             self.isolated_nodes.clear();

@@ -22,17 +22,14 @@ impl CrmDesign {
             if first_unit == unit.name { second_unit } else { (second_unit == unit.name).then_some(first_unit)? };
         match constraint {
             Constraint::Sequence(_, sequence, then) if sequence.stops_first == is_start => {
-                // The start of one instance counts as waiting for everything that the other instances are waiting for.
-                let may_deadlock = !is_start
-                    && self.unit(other)?.clone.is_some()
-                    && (self.is_ordered_before(other, &unit.name) || self.is_ordered_before(&unit.name, other));
                 // If another order makes that start wait for this stop, only one of the two can be kept.
                 let is_contradicted = |constraint: &Constraint| {
                     let awaited =
                         self.unit(other).and_then(|other| self.awaited_action(constraint, other, AgentAction::Start));
                     awaited == Some((&unit.name, InstancePhase::Stopping, false))
                 };
-                let may_deadlock = may_deadlock || (!is_start && self.constraints.iter().any(is_contradicted));
+                let is_needed_clone = self.unit(other)?.clone.is_some() && self.is_needed_by(other, &unit.name);
+                let may_deadlock = !is_start && (is_needed_clone || self.constraints.iter().any(is_contradicted));
                 let applies = (*then == unit.name || sequence.is_symmetrical) && !may_deadlock;
                 applies.then_some((
                     other,
@@ -85,7 +82,7 @@ impl JournalChecker {
                 (is_member && other.role == Role::Started && state.phase == phase)
                     && (!same_node || other.node == instance.node)
                     && self.design.is_managed(&other.name, other.node)
-                    && !self.is_unforeseen_start(other, state, instance.node)
+                    && !self.is_unforeseen_action(other, state, instance.node)
                     && !is_cut_off(other.node)
                     && !is_cut_off(instance.node)
             })?;

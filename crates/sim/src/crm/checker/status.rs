@@ -1,7 +1,7 @@
 //! The rule that status and health match what is really running.
 
 use super::{InstancePhase, JournalChecker, Violation, ViolationKind};
-use crate::crm::design::{Role, Score, TopLevelResource};
+use crate::crm::design::{Constraint, OrderKind, Role, Score, TopLevelResource};
 use crate::layout::name as node_name;
 use hearth_control::{GroupView, Status};
 use hearth_types::Timestamp;
@@ -109,10 +109,19 @@ impl JournalChecker {
         (0..self.design.nodes).filter(is_permitted).count().min(self.instance_limit(unit)).max(1)
     }
 
-    /// Returns the lowest `clone-max` of a resource and of those that it must be colocated with.
+    /// Returns the lowest `clone-max` of a resource and of those that it needs on its node.
     fn instance_limit(&self, unit: &TopLevelResource) -> usize {
-        let colocations = self.design.colocations(unit).filter(|(score, _)| *score == Score::Always);
-        let limits = colocations.filter_map(|(_, with)| Some(self.instance_limit(self.design.unit(&with.unit)?)));
+        let interleaves = unit.clone.is_some_and(|clone| clone.interleave);
+        let needed = self.design.constraints.iter().filter_map(|constraint| match constraint {
+            Constraint::Colocation(name, Score::Always, with) if *name == unit.name => self.design.unit(&with.unit),
+            Constraint::Order(first, kind, then)
+                if interleaves && then.unit == unit.name && *kind != OrderKind::Optional =>
+            {
+                self.design.unit(&first.unit).filter(|first| first.clone.is_some())
+            }
+            _ => None,
+        });
+        let limits = needed.map(|other| self.instance_limit(other));
         limits.fold(unit.clone.map_or(1, |clone| clone.max.unwrap_or(usize::MAX)), usize::min)
     }
 

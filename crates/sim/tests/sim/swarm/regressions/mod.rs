@@ -1,6 +1,7 @@
 //! Regression tests for the failures that swarm seeds have found. Each test takes the cluster and its randomness from
 //! the seed, and replaces the actions with a shrunk script.
 
+mod crm;
 mod excused;
 mod features;
 mod founding;

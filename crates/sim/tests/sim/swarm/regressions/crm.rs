@@ -1,0 +1,142 @@
+//! The crm seeds that once exposed a bug, each with a description of that bug.
+
+use hearth_sim::crm::{CrmPlan, PlanEvent, draw_plan, play_plan};
+use hearth_sim::{Act, FeatureAct};
+
+fn assert_seeds_pass(seeds: &[(u64, &str)], adjust: impl Fn(CrmPlan) -> CrmPlan) {
+    let fails = |seed| play_plan(&adjust(draw_plan(seed, None)), None).has_failed();
+    let failing_seeds: Vec<_> = seeds.iter().filter(|(seed, _)| fails(*seed)).collect();
+    assert!(failing_seeds.is_empty(), "{failing_seeds:#?}");
+}
+
+#[test]
+fn no_fixed_seed_fails_again() {
+    assert_seeds_pass(AS_DRAWN, |plan| plan);
+}
+
+#[test]
+fn no_fixed_seed_fails_again_if_stopped_instances_lose_their_scores() {
+    assert_seeds_pass(WITH_LOST_SCORES, |plan| CrmPlan { keeps_promotion_scores: false, ..plan });
+}
+
+#[test]
+fn no_fixed_seed_fails_again_without_features() {
+    assert_seeds_pass(WITHOUT_FEATURES, |mut plan| {
+        plan.episodes.retain(|episode| match &episode.event {
+            PlanEvent::Act(Act::Feature(_, FeatureAct::Move(group, _))) => plan.design.unit(group).is_some(),
+            event => !matches!(event, PlanEvent::Act(_)),
+        });
+        CrmPlan { features: None, ..plan }
+    });
+}
+
+const AS_DRAWN: &[(u64, &str)] = &[
+    (4, "adopting two primaries demotes one and promotes it again"),
+    (199, "a dependent is promoted again while a node in maintenance is shutting down with its predecessor"),
+    (372, "lowering `promoted-max` demotes the instance that remains the primary"),
+    (443, "a resource stops because a restarting primary has no promotion score"),
+    (509, "a primary is demoted because only one instance of another clone has reported its score"),
+    (785, "a new DC moves resources back to the node that is shutting down"),
+    (931, "a demotion does not wait for an optional dependent that its node is restarting"),
+    (989, "a primary leaves the node with more ping nodes because another resource cannot run there"),
+    (
+        2015,
+        "with `symmetrical=false`, an interleaved instance is not promoted although only its start needs the predecessor",
+    ),
+    (2127, "at boot, a resource is stopped to even out a load that the next promotion score changes"),
+    (2206, "a move that restarts a promotable clone is cancelled and begun again for ever"),
+    (3424, "the move of a clone with `clone-max=1` is cancelled while the new instance is starting"),
+    (3845, "an adopted resource moves from one primary to the other"),
+    (4276, "a start does not wait for an optional predecessor whose node is still probing"),
+    (4301, "a node starts an instance after it has completed its shutdown, and leaves it running"),
+    (8585, "a demotion does not wait for a removed dependent while the new file is being written"),
+    (9051, "the dependent of a disabled member stops before its own dependent on another node"),
+    (9114, "a resource stays on a node without ping nodes only because its predecessor cannot leave that node"),
+    (20270, "a stop does not wait for the start of a restarting resource whose own stop has ended"),
+    (21663, "an interleaved instance is moved to even out a load that the next promotion score changes"),
+    (22198, "a resource whose stop cannot happen is not monitored, and is shown as running after its death"),
+    (70300, "the restart of a promotable clone restarts an unrelated group"),
+    (71329, "without stickiness, a group moves when the clone that it prefers becomes unmanaged"),
+    (810_083, "adopting several primaries restarts the dependent of one that is not demoted in the end"),
+    (810_540, "the checker finds no cause for the stops that follow from a colocation with a disabled group"),
+    (910_585, "at boot, a group is stopped and started again while a clone that affects its node is being promoted"),
+    (4_100_000_585, "an interleaved instance stays down on a node to which its predecessor was moved after all"),
+    (
+        4_100_000_796,
+        "a dead primary is never demoted, because it waits for a dependent that another primary is serving",
+    ),
+    (4_100_002_246, "when maintenance ends, a start under an old assignment overlaps that of an optional predecessor"),
+];
+
+const WITH_LOST_SCORES: &[(u64, &str)] = &[
+    (28, "when all nodes shut down at once, the last clone instances stop before a dependent that is moving"),
+    (56, "after a blackout, a node promotes its instance while the DC is withdrawing the role"),
+    (78, "a primary is demoted when a node with a resource that is colocated with its clone enters maintenance"),
+    (83, "a resource that moves after a failed start does not wait for its optional predecessor"),
+    (179, "the dependent of an unmanaged clone stops when the predecessor of that clone restarts"),
+    (195, "an optional order of stops is not kept while the nodes shut down one after the other"),
+    (216, "a primary is demoted while the daemon restarts on a node that has lost its ping nodes"),
+    (217, "a primary is demoted when its colocated dependent becomes unmanaged"),
+    (262, "a group does not start after an interleaved clone that can run on only one node"),
+    (338, "when a clone is managed again, its dependent starts and is restarted at once"),
+    (1021, "the restart of a clone never begins, because each node waits for the dependents on the other"),
+    (1039, "a group moves when its colocated dependent becomes unmanaged"),
+    (1050, "a clone runs on a node where the interleaved clone that it is colocated with cannot"),
+    (1055, "a failover waits for ever to stop a resource whose start has failed"),
+    (1121, "an instance of an interleaved clone stays down although another node could run it"),
+    (1204, "after a blackout, a clone never starts, because each node waits for the dependents on the other"),
+    (1263, "a group runs on a node where the interleaved clone that it is colocated with cannot"),
+    (2075, "a later member of a group restarts although the group's predecessor with `symmetrical=false` is down"),
+    (3127, "raising `promoted-max` restarts a dependent of the promoted role"),
+    (3128, "after a failed restart, a group never moves, because an indirect dependent on its node is not stopped"),
+    (3147, "a planned stop does not wait for a start that is ordered before it"),
+    (50093, "a group that an operator has moved stops with a predecessor whose order has `symmetrical=false`"),
+    (60047, "after a blackout, a dependent starts because its stopping predecessor is assigned again"),
+    (60118, "a restart of the daemon restarts a group on another node that prefers to run with a local one"),
+    (70307, "a change stops a dependent although another one on a node in maintenance prevents the restart"),
+    (70364, "a change stops the dependents of a group although an unmanaged member prevents the restart"),
+    (70424, "a replica waits for ever for the demotion of a moved primary that is restarting with its predecessor"),
+    (70583, "a replica waits for ever for the demotion of an adopted primary that is restarting with its predecessor"),
+    (71169, "the stop of a failed instance waits for a start that is waiting for that instance"),
+    (71560, "a dead primary is shown as promoted while an unmanaged dependent prevents its demotion"),
+    (71625, "all instances of a clone stop because a new one lacks a predecessor with `symmetrical=false`"),
+    (72053, "a restart of the primary's daemon, or an unmanaged group that prefers it, restarts a dependent"),
+    (72104, "the maintenance of a node starts an instance beyond `clone-max`"),
+    (800_116, "the checker finds no cause for the stop of a colocated dependent whose predecessor is on another node"),
+    (810_817, "with `symmetrical=false`, a restarted instance waits on a node that its predecessor has left"),
+    (2089, "a planned stop waits for ever for a dependent that another node has already stopped for a restart"),
+    (2244, "after maintenance, a later member keeps running although an earlier one is started again"),
+    (2329, "the restart of a clone never begins while its dependent clone has an unmanaged instance"),
+    (2483, "a clone does not restart if the demotion waits for a start that needs the clone"),
+    (2969, "without a lease, a stop waits for a start that is ordered before it, but will not happen"),
+    (3003, "a start does not wait for the stop of a group whose first member has already stopped"),
+    (3597, "a node does not shut down if the orders between two stateless groups form a cycle"),
+    (4247, "a promotion does not wait for an optional predecessor whose last member is disabled"),
+    (60286, "after a blackout, a start overlaps that of an optional predecessor which is about to move"),
+    (70649, "a later member starts during the withdrawn start of an optional predecessor on another node"),
+    (71242, "a dependent is not restarted if a new instance starts before the death of the only other one is detected"),
+    (
+        800_160,
+        "a failed primary stops during a start that is ordered before that stop, if other orders connect the two",
+    ),
+    (810_023, "a group is not restarted after its predecessor if an unmanaged dependent has delayed its stop"),
+    (810_946, "after a blackout, a start overlaps that of an optional predecessor whose group has an unmanaged member"),
+    (910_285, "when the nodes shut down in quick succession, a stop overlaps a start that is ordered before it"),
+];
+
+const WITHOUT_FEATURES: &[(u64, &str)] = &[
+    (100_449, "without stickiness, a restart of the daemon restarts a group on another node"),
+    (100_714, "a clone instance moves when a group that prefers its dependent becomes unmanaged"),
+    (101_888, "a failed dependent starts again on the node that its predecessor has left"),
+    (102_461, "a group moves when a group that only prefers it becomes unmanaged"),
+    (102_814, "a dependent stays down for a failed local instance that cannot start, although another is running"),
+    (105_126, "a resource moves to the other primary when an unrelated dependent enters maintenance"),
+    (107_813, "a dependent that fails during a move starts again on its old node"),
+    (112_633, "a primary is demoted and promoted again while an instance of another clone is starting"),
+    (118_534, "a replica moves when a group that avoids the primary becomes unmanaged"),
+    (122_710, "a reload releases a stop before the start that is ordered before it has ended"),
+    (126_280, "after a colocation is added, a clone stops before its dependent on another node"),
+    (128_065, "a dependent starts on an unmanaged primary that is known to be dead"),
+    (128_862, "a start does not wait for the stop of a later group member on another node"),
+    (129_774, "a move is cancelled halfway when the node that has caused it completes its shutdown"),
+];
