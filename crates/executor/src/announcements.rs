@@ -216,6 +216,8 @@ impl Executor {
             ResourceIntent::Run if !resource.is_active() && self.awaits_stop_of_member(id) => {
                 Some(ActionForecast::MayRestart)
             }
+            // The planner may assign it here again before the stop has ended, and must still wait for that stop.
+            ResourceIntent::Stop if resource.is_running_action(OpAction::Stop) => Some(ActionForecast::MayRestart),
             ResourceIntent::Run | ResourceIntent::Keep | ResourceIntent::Stop => None,
         }
     }

@@ -66,6 +66,7 @@ const AS_DRAWN: &[(u64, &str)] = &[
         "a dead primary is never demoted, because it waits for a dependent that another primary is serving",
     ),
     (4_100_002_246, "when maintenance ends, a start under an old assignment overlaps that of an optional predecessor"),
+    (4_100_004_835, "a start does not wait for the stop of a resource that is assigned to its node again meanwhile"),
 ];
 
 const WITH_LOST_SCORES: &[(u64, &str)] = &[
