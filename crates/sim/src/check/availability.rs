@@ -31,6 +31,8 @@ pub struct AvailabilityChecker {
     powered_nodes: Vec<usize>,
     /// Nodes that have a duplicate on the network.
     duplicated_nodes: BTreeSet<usize>,
+    /// True if the nodes have not been in contact since one had a duplicate. A pair does not fence then (R-PAIR-2).
+    is_fencing_suspended: bool,
     /// The boot in which each node has joined the cluster, and so has acquired the right to fence (R-PAIR-3).
     joined_in_boot: BTreeMap<usize, u64>,
     /// The node that has taken the disk lock since both nodes were last in contact. It keeps the lock while it is off.
@@ -77,9 +79,10 @@ impl AvailabilityChecker {
         if std::mem::replace(&mut self.powered_nodes, up.clone()) != up {
             self.down_since.clear();
         }
-        if self.lock_holder.is_some() && is_cluster_stable(site) {
-            self.lock_holder = None;
+        if (self.lock_holder.is_some() || self.is_fencing_suspended) && is_cluster_stable(site) {
+            (self.lock_holder, self.is_fencing_suspended) = (None, false);
         }
+        self.is_fencing_suspended |= !self.duplicated_nodes.is_empty();
 
         let Some(first) = up.first().map(|node| &site.hosts[*node]) else { return self.down_since.clear() };
         let groups = &site.layout.variants[first.variant];
@@ -177,7 +180,7 @@ impl AvailabilityChecker {
     /// Returns true if the survivor of a pair must wait for an operator, because it lacks the disk lock or the right to fence.
     fn must_wait_for_operator(&self, site: &Site, survivor: usize, down: &[usize]) -> bool {
         let has_joined = self.joined_in_boot.get(&survivor) == Some(&site.hosts[survivor].boots);
-        let lacks_right = site.is_pair() && site.layout.is_fenced() && !has_joined;
+        let lacks_right = site.is_pair() && site.layout.is_fenced() && (!has_joined || self.is_fencing_suspended);
         lacks_right || self.lock_holder.is_some_and(|holder| down.contains(&holder))
     }
 }

@@ -351,7 +351,6 @@ impl JournalChecker {
             }
             AgentAction::Stop => {
                 self.record_stop(instance);
-                self.forget_unnoticed_gap(instance);
                 if let Some(state) = self.states.get_mut(instance).filter(|state| state.is_active()) {
                     (state.phase, state.since) = (InstancePhase::Stopping, self.now);
                     self.break_edges(instance);
@@ -375,6 +374,7 @@ impl JournalChecker {
                 state.params = Some(params);
                 state.phase = InstancePhase::Up;
                 self.activity.completed_starts.push((self.now, instance.clone()));
+                self.forget_unnoticed_gap(instance);
                 if !was_busy {
                     self.activity.failed_instances.insert(instance.clone());
                 }
@@ -419,13 +419,13 @@ impl JournalChecker {
         }
     }
 
-    /// Expects no restart for a death that no monitor has found before the stop, if another instance is serving the dependent.
-    fn forget_unnoticed_gap(&mut self, stopping: &Instance) {
-        if self.states.get(stopping).is_none_or(|state| state.phase != InstancePhase::Lost(None)) {
+    /// Expects no restart of the dependents if an instance has restarted in place while the death of another was still unknown.
+    fn forget_unnoticed_gap(&mut self, started: &Instance) {
+        if !self.activity.stops.iter().any(|stop| stop.instance == *started) {
             return;
         }
-        for edge in self.binding_edges.iter().filter(|edge| stopping.is_instance_of(&edge.first) && !edge.same_node) {
-            if self.stranded_dependents(edge, stopping).is_empty() {
+        for edge in self.binding_edges.iter().filter(|edge| started.is_instance_of(&edge.first) && !edge.same_node) {
+            if self.predecessors(edge, started.node).any(|(_, state)| state.phase == InstancePhase::Lost(None)) {
                 self.states.values_mut().for_each(|state| state.broken_edges.retain(|broken| broken != edge));
             }
         }
