@@ -40,6 +40,11 @@ impl Agreement {
                 };
                 fx.events.record_cause(now, Severity::Info, "node-appeared", &node, text);
                 cluster.note_peer_contact();
+                // A relayed request to leave may be from an earlier daemon, and would keep this one from joining. A daemon that
+                // is really leaving repeats its request.
+                if silence.is_none() {
+                    cluster.set_leaving(&node, false);
+                }
             }
             PeerEvent::Restarted { node, was_dead_or_leaving, .. } => {
                 let text = format!("hearthd on {node} was restarted.");

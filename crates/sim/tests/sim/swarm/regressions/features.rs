@@ -168,3 +168,9 @@ fn a_node_that_is_absent_need_not_know_a_command_or_a_version() {
     assert_passes(&draw_run(3_736_806_525, None));
     assert_passes(&draw_run(3_736_807_439, None));
 }
+
+/// R-JOIN-3: the DC had never received a heartbeat from the daemon that left, so it saw no restart.
+#[test]
+fn a_node_rejoins_after_a_shutdown_that_was_relayed_to_the_dc() {
+    assert_passes(&draw_run(4_200_009_624, None));
+}
