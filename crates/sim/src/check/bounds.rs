@@ -2,7 +2,7 @@
 //! deadlines at one instant.
 
 use super::{Checker, Observation, ViolationReporter};
-use crate::act::{Act, FeatureAct};
+use crate::act::Act;
 use crate::layout::ms;
 use crate::site::Site;
 use hearth_types::Timestamp;
@@ -57,8 +57,6 @@ pub struct BoundsChecker {
     writes: RateCounters,
     /// The time of the last thaw. The packets of a whole freeze arrive at that moment.
     thawed_at: Option<Timestamp>,
-    /// The time of the last adoption. It adds three entries for each group, as the forecast of its actions changes.
-    adopted_at: Option<Timestamp>,
 }
 
 /// Counts one occurrence, and returns the number within the current second.
@@ -91,7 +89,6 @@ impl Checker for BoundsChecker {
     fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         match observation {
             Observation::Act(Act::Thaw(_) | Act::Resume(_)) => self.thawed_at = Some(site.now),
-            Observation::Act(Act::Feature(_, FeatureAct::Adopt)) => self.adopted_at = Some(site.now),
             Observation::Outputs { node, count, writes } => {
                 let is_backlog = self.thawed_at == Some(site.now);
                 let inputs = if is_backlog { 0 } else { count_in_second(&mut self.inputs, site.now, *node) };
@@ -112,8 +109,6 @@ impl Checker for BoundsChecker {
                 for _ in 0..*writes {
                     let writes = count_in_second(&mut self.writes, site.now, *node);
                     let limit = WRITES_PER_SECOND_MAX.max(FOUNDING_WRITES + WRITES_PER_ITEM * (nodes + groups));
-                    let adopted = self.adopted_at.filter(|at| site.now.since(*at) < 2 * SECOND);
-                    let limit = limit + adopted.map_or(0, |_| WRITES_PER_ITEM * groups);
                     if should_report_excess(writes, limit) {
                         reporter.report(format!("{} requests {writes} writes within a second", site.name(*node)));
                     }
