@@ -131,7 +131,7 @@ impl Solver<'_> {
             for (dependent, position, need) in self.topology.dependents_of(index) {
                 let is_role = need.vertices == self.topology.vertex_of(dependent).instances.as_slice();
                 let mut is_active = false;
-                // A colocation that is new ties the two to one node only once the dependent has moved.
+                // After a colocation is added, the dependent may still be running on another node.
                 let is_astray = |slot: &usize| {
                     let Slot { instance, .. } = &self.slots[*slot];
                     instance.node != *node

@@ -17,7 +17,7 @@ const PRIORITIES_WIRE_VERSION: u8 = 7;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ActionForecast {
-    /// The node will restart the instance, or does not know yet whether it must.
+    /// The node is stopping the instance, will restart it, or does not know yet whether it must.
     MayRestart,
     /// The instance will neither start nor stop soon, so optional order constraints do not wait for it. If it is
     /// stopped, an order with `symmetrical=false` does not keep it on its node.

@@ -103,7 +103,7 @@ impl Allocator<'_> {
             let is_frozen = node.is_some_and(|node| self.facts.frozen_nodes.contains(&node));
             let is_deferred = is_frozen && !primaries.is_empty() && !was_promoted(self, instance);
             let is_kept = is_frozen && primaries.contains(&instance);
-            // The missing scores of one clone reach the others through colocations.
+            // Keep every primary while scores are missing, because colocations pass one clone's scores to others.
             let awaits_scores = !self.facts.provisional_primaries.is_empty() && primaries.contains(&instance);
             let rank = (!is_kept, is_deferred, rank_of(node).0, !awaits_scores);
             candidates.push((
