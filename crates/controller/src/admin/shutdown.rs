@@ -133,9 +133,10 @@ pub(crate) fn request_leave(
     // Even while all nodes are stopping, a new DC must learn that this node is leaving. Otherwise it would renew this
     // node's assignments endlessly.
     let dc_must_know = has_assignments && cluster.is_majority_mode() && cluster.has_quorum() && !cluster.is_dc();
-    if (follows_plan || dc_must_know) && now.since(shutdown.requested_at) >= repeat {
-        // Orders between nodes, the exits of the peers and the first plan of the next DC depend on which nodes are leaving.
-        if shutdown.requested_at == Timestamp::ZERO && cluster.is_majority_mode() {
+    // Orders between nodes, the exits of the peers and the first plan of the next DC depend on which nodes are leaving.
+    let peers_must_know = shutdown.requested_at == Timestamp::ZERO && cluster.is_majority_mode() && can_agree;
+    if (follows_plan || dc_must_know || peers_must_know) && now.since(shutdown.requested_at) >= repeat {
+        if peers_must_know {
             cluster.other_nodes().for_each(|peer| agreement.send_to(cluster, peer, &PeerMessage::WantsToLeave));
         }
         shutdown.requested_at = now;
