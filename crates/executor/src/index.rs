@@ -173,6 +173,14 @@ impl Executor {
         self.resources.iter().find(|(_, resource)| runs_operation(resource)).map(|(id, _)| id.clone())
     }
 
+    /// Returns the resources that are not in the model.
+    pub(crate) fn orphans(&self) -> Vec<&LocalResource> {
+        match self.index.conditions {
+            Some(_) => self.index.orphans.iter().filter_map(|id| self.resources.get(id)).collect(),
+            None => self.resources.values().filter(|resource| !resource.in_model).collect(),
+        }
+    }
+
     /// Returns true if any resource has not been probed yet.
     pub fn has_unprobed_resources(&self) -> bool {
         match self.index.conditions {

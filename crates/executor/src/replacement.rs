@@ -104,7 +104,7 @@ impl Executor {
 
     /// Returns the removed resources that are still active on this node, whether or not the cluster state knows them.
     fn removed_resources(&self) -> impl Iterator<Item = &LocalResource> + Clone {
-        self.resources.values().filter(|resource| !resource.in_model && self.counts_as_active(&resource.spec.id))
+        self.orphans().into_iter().filter(|resource| self.counts_as_active(&resource.spec.id))
     }
 
     /// Returns the resources among `removed` that are the same service as `resource`, or have its agent, device or mount point. A
