@@ -54,8 +54,11 @@ impl Slot<'_> {
     /// Returns true if the instance is restarting. The dependents on its node are probably using it, so they restart too, even if
     /// other instances are running.
     pub(crate) fn is_restarting(&self) -> bool {
-        let Slot { instance, cause, effect, .. } = self;
-        effect.is_some() && (*cause == Some(StopCause::Failure) || (instance.is_active() && instance.is_wanted))
+        let Slot { instance, cause, loss, effect, .. } = self;
+        // The planner may have withdrawn a promoted role just before it learnt that its instance had died.
+        let has_died = instance.is_active() && loss.by_node && loss.is_unplanned;
+        effect.is_some()
+            && (*cause == Some(StopCause::Failure) || has_died || (instance.is_active() && instance.is_wanted))
     }
 }
 

@@ -265,7 +265,8 @@ impl Solver<'_> {
             waits.extend(awaited.into_iter().map(|other| stop_of(BlockerKind::Order, other)));
         }
 
-        waits.extend(self.blocking_promotions(slot).into_iter().map(|other| stop_of(BlockerKind::Order, other)));
+        let replaced = self.blocking_promotions(slot).into_iter().chain(self.replaced_instances(slot));
+        waits.extend(replaced.map(|other| stop_of(BlockerKind::Order, other)));
 
         let is_planner = self.topology.observer.is_none();
         let (kind, scope) = if is_planner { (BlockerKind::Conflict, None) } else { (BlockerKind::Removal, Some(node)) };
@@ -276,6 +277,27 @@ impl Solver<'_> {
         let owners = rivals.chain(self.slots_on(own.resource, scope).filter(is_awaited));
         waits.extend(owners.filter(is_active).map(|other| stop_of(kind, other)));
         waits
+    }
+
+    /// Returns the clone instances that must stop before the one in `slot` may start without exceeding `clone-max`.
+    fn replaced_instances(&self, slot: usize) -> Vec<usize> {
+        let vertex = self.topology.vertex_of(self.slots[slot].resource);
+        let Some(limit) = vertex.max_instances.filter(|_| !self.slots[slot].instance.is_active()) else {
+            return Vec::new();
+        };
+        let slots = || vertex.resources.iter().flat_map(|resource| self.slots_of(*resource));
+
+        // Several starts can be released at once, so the earlier ones count as active.
+        let occupying = slots().filter(|other| {
+            self.slots[*other].instance.is_active()
+                || (*other < slot && self.is_possible(ActionRef { slot: *other, action: Action::Start }))
+        });
+        let mut leaving: Vec<usize> = slots()
+            .filter(|other| self.slots[*other].stop.is_some() && !self.slots[*other].instance.is_wanted)
+            .collect();
+        leaving.sort_by_key(|other| !self.is_possible(ActionRef { slot: *other, action: Action::Stop }));
+        leaving.truncate((occupying.count() + 1).saturating_sub(limit));
+        leaving
     }
 
     /// Returns the promotions that must end before the one in `slot` may begin. Two roles on one node would act on the same

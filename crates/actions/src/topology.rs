@@ -89,6 +89,8 @@ pub(crate) struct Vertex {
     pub instances: Option<usize>,
     /// For the instances of a promotable clone, the vertex of its promoted role.
     pub role: Option<usize>,
+    /// The number of instances that may be active at once, if `clone-max` limits it.
+    pub max_instances: Option<usize>,
 }
 
 /// A requirement that some instances are running.
@@ -336,15 +338,18 @@ impl<'a> TopologyBuilder<'a> {
         }
     }
 
-    /// Adds exclusive objects and capacity. They delay only the arrival of a resource on a node, which is always the planner's
-    /// decision.
+    /// Adds exclusive objects, `clone-max` and capacity. They delay only the arrival of a resource on a node, which is always the
+    /// planner's decision.
     fn add_planned_relations(&mut self, model: &IndexedModel) {
-        let Topology { resources, indices, .. } = &mut self.topology;
+        let Topology { resources, vertices, indices, .. } = &mut self.topology;
         for (resource, spec) in resources.iter_mut().zip(&self.specs) {
             let others = model.resources_sharing_objects(spec).filter(|other| other.id != spec.id);
             resource.conflicts.extend(others.filter_map(|other| indices.get(&other.id)));
             resource.is_exclusive = !spec.exclusive_objects.is_empty();
             resource.uses_capacity = self.graph.uses_capacity(spec);
+            // A numbered instance moves like a primitive, and needs no limit.
+            vertices[resource.vertex].max_instances =
+                self.graph.max_instances(spec).filter(|_| resource.home.is_some());
         }
     }
 }

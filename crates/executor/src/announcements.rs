@@ -95,8 +95,8 @@ impl Executor {
             && self.graph.edges(&resource.spec).is_some_and(|edges| edges.is_awaited_remotely || edges.is_observed)
     }
 
-    /// Returns true if a new daemon has found a resource stopped, and its order with other nodes matters. The assignment is from
-    /// before a reboot, and the placement may have changed since, so the node releases it and lets the planner decide again.
+    /// Returns true if a new daemon has found a resource of resources.crm stopped. The assignment is from before a reboot, and
+    /// its constraints may no longer be met, so the node releases it and lets the planner decide again.
     pub(crate) fn must_release_old_assignment(&self, resource: &LocalResource) -> bool {
         let id = &resource.spec.id;
         let can_agree = self.peers.as_ref().is_some_and(|peers| !peers.is_empty());
@@ -104,7 +104,7 @@ impl Executor {
             && resource.started_at.is_none()
             && !resource.has_run
             && can_agree
-            && self.index.actions.spans_nodes(id)
+            && self.graph.edges(&resource.spec).is_some()
             && matches!(self.agreed_state(id), Some(ResourceState::Started | ResourceState::Stale))
     }
 
@@ -145,6 +145,11 @@ impl Executor {
         // instance's start in the log.
         let instance = self.instance_of_role(resource).filter(|instance| !instance.withholds_start_report)?;
         let id = &instance.spec.id;
+        // A failing monitor withdraws that score before it exits. Its result decides whether the dependents must stop first.
+        let is_planned_demotion = resource.state == ResourcePhase::Running && self.has_lease && !self.stop_everything;
+        if is_planned_demotion && instance.is_running_action(OpAction::Monitor) {
+            return Some(OrderBlocker::transient(format!("it is waiting for the monitor of {id}")));
+        }
         (action == Action::Start && is_outdated(id, ResourceState::Stale))
             .then(|| OrderBlocker::transient(format!("it is announcing the start of {id}")))
     }

@@ -47,6 +47,10 @@ impl Executor {
         let Some(op) = &resource.op else { return false };
         let (intent, must_stop) = (evaluation.intent(&resource.spec.id), evaluation.must_stop(&resource.spec.id));
         match op.action {
+            // A failing monitor withdraws the promotion score before it exits. The dependents must still learn of the failure.
+            OpAction::Monitor if resource.spec.is_promoted_role() && intent == ResourceIntent::Stop => {
+                self.is_unsafe_to_continue(resource) && self.is_about_to_stop(&resource.spec.id, evaluation)
+            }
             OpAction::Monitor => self.is_about_to_stop(&resource.spec.id, evaluation),
             // The result does not matter, because the resource will be started.
             OpAction::Probe => resource.is_reprobing() && intent == ResourceIntent::Run,

@@ -132,6 +132,9 @@ struct GraphResource {
     /// The number of instances that must be running before a dependent starts (`clone-min`).
     #[serde(default)]
     min_instances: usize,
+    /// The number of instances that may be active at once (`clone-max`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    max_instances: Option<u32>,
     /// True if the instances of its clone start one after the other (`ordered`).
     #[serde(default)]
     has_ordered_instances: bool,
@@ -196,14 +199,22 @@ impl Graph {
 
             let clone = unit.clone.as_ref().map(|_| unit.meta(&model.defaults));
             let min_instances = clone.as_ref().and_then(|meta| meta.min_instances).unwrap_or(0) as usize;
+            let max_instances = clone.as_ref().and_then(|meta| meta.clone_max);
             let has_ordered_instances = clone.is_some_and(|meta| meta.ordered == Some(true));
             let uses_capacity = model.properties.strategy != PlacementStrategy::Default
                 && member.utilization.iter().any(|(_, amount)| *amount > 0);
             let names = unit.group.iter().chain(&unit.clone).map(|collective| &collective.id).chain([&member.id]);
             let unprobed = discovery.unprobed_nodes(names.map(|name| name.text.as_str()));
 
-            let resource =
-                GraphResource { management, roles, min_instances, has_ordered_instances, uses_capacity, unprobed };
+            let resource = GraphResource {
+                management,
+                roles,
+                min_instances,
+                max_instances,
+                has_ordered_instances,
+                uses_capacity,
+                unprobed,
+            };
             resources.insert(member.id.text.clone(), resource);
         }
 
@@ -277,6 +288,12 @@ impl Graph {
     pub fn min_instances(&self, spec: &ResourceSpec) -> usize {
         let resource = self.0.resources.get(spec.primitive()).filter(|_| !spec.is_promoted_role());
         resource.map_or(0, |resource| resource.min_instances)
+    }
+
+    /// Returns the number of a clone's instances that may be active at once, or `None` without `clone-max`.
+    pub fn max_instances(&self, spec: &ResourceSpec) -> Option<usize> {
+        let resource = self.0.resources.get(spec.primitive()).filter(|_| !spec.is_promoted_role())?;
+        resource.max_instances.map(|max| max as usize)
     }
 
     /// Returns true for an instance of a clone whose instances start one after the other.

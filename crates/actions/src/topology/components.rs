@@ -132,6 +132,7 @@ impl Topology {
         }
 
         for (index, vertex) in self.vertices.iter().enumerate() {
+            sets.join(vertex.resources.iter().copied().filter(|_| vertex.max_instances.is_some()));
             let needed = vertex.needs.iter().flat_map(|need| need.vertices.iter().copied());
             for other in needed.chain(vertex.orders.iter().map(|order| order.other)).chain(vertex.instances) {
                 sets.join(

@@ -153,7 +153,11 @@ impl<'a> PlacementContext<'a> {
         engine.restrict_promotion_scores(&self.assumptions.role_only_clones);
         for index in self.undecided_clones {
             let unit = &self.model.units[*index];
-            let primaries = self.current_occupancy(unit).promoted.into_iter();
+            // If there is a role for every instance, a primary that moves will be promoted on its new node too.
+            let (current, roles) = (self.current_occupancy(unit).promoted, self.promoted_roles(unit).len());
+            let promotes_all = !current.is_empty()
+                && unit.meta(&self.model.defaults).clone_max.is_some_and(|max| max as usize <= roles);
+            let primaries = (0..state.node_order.len()).filter(|node| promotes_all || current.contains(node));
             let is_starting = |node: usize| self.is_instance_starting(unit, &state.node_order[node]);
             engine.keep_promotions(*index, primaries.map(|node| (node, is_starting(node))).collect());
         }
@@ -290,13 +294,17 @@ impl<'a> PlacementContext<'a> {
             match obstacle {
                 None => engine.set_online(node_index),
                 // The groups on this node wait until the obstacle has gone.
-                Some(obstacle) if obstacle.eviction.is_none() => {
-                    engine.freeze_node(node_index);
-                    if self.cluster_state.is_admitted(&self.cluster_state.node_order[node_index]) {
-                        engine.suspend_balancing();
-                    }
-                }
+                Some(obstacle) if obstacle.eviction.is_none() => engine.freeze_node(node_index),
                 Some(_) => {}
+            }
+
+            let (state, node) = (self.cluster_state, &self.cluster_state.node_order[node_index]);
+            let is_load_changing = match state.is_admitted(node) {
+                true => obstacle.as_ref().is_some_and(|obstacle| obstacle.eviction.is_none()),
+                false => state.resources_active_on(node).any(|id| state.awaits_stop(id, node)),
+            };
+            if is_load_changing {
+                engine.suspend_balancing();
             }
         }
     }

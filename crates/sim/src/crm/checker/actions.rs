@@ -72,7 +72,11 @@ impl JournalChecker {
         let others: Vec<String> = others.map(|(other, _)| other.to_string()).collect();
 
         let (kind, limit) = match instance.role {
-            Role::Started if unit.clone.is_some() => return None,
+            // An instance may restart in place before a lower limit has taken effect.
+            Role::Started if unit.clone.is_some() => {
+                let previous = self.previous_design.unit(&unit.name).unwrap_or(unit);
+                (ViolationKind::RunsTwice, unit.clone?.max?.max(previous.clone?.max?))
+            }
             Role::Started => (ViolationKind::RunsTwice, 1),
             Role::Promoted => (ViolationKind::TooManyPromoted, unit.promoted_max()),
         };

@@ -173,9 +173,6 @@ impl JournalChecker {
 
         let is_overtaken = |stop: &&RecordedStop| may_move(&stop.instance) && self.is_overtaken_by_failure(stop);
         explained.extend(activity.stops.iter().filter(is_overtaken).map(|stop| &stop.instance));
-        explained.extend(
-            activity.stops.iter().filter(|stop| self.precedes_return_of_primary(stop)).map(|stop| &stop.instance),
-        );
         self.add_dependents(&mut explained);
 
         let violation = |stop: &RecordedStop| {
@@ -185,17 +182,6 @@ impl JournalChecker {
         let needless = activity.stops.iter().filter(|stop| !explained.contains(&stop.instance)).map(violation);
         let premature = activity.stops.iter().filter(|stop| self.undoes_early_promotion(stop)).map(violation);
         needless.chain(premature).collect()
-    }
-
-    /// Returns true if a resource that is colocated with a promoted role stops after an outage, before anything is promoted again.
-    fn precedes_return_of_primary(&self, stop: &RecordedStop) -> bool {
-        let Some((unit, _)) = self.design.primitive(&stop.instance.name) else { return false };
-        let is_tied = |(score, with)| score == Score::Always && self.design.is_tied_to_promotion(with);
-        let is_earlier_promotion =
-            |(at, started): &(Timestamp, Instance)| started.role == Role::Promoted && *at < stop.at;
-        self.activity.follows_outage
-            && self.design.colocations(unit).any(is_tied)
-            && !self.activity.completed_starts.iter().any(is_earlier_promotion)
     }
 
     /// Adds the instances that have to stop together with those in the set.
@@ -262,7 +248,7 @@ impl JournalChecker {
                 && design.is_tied_to_promotion(with)
                 && activity.starts.iter().any(|(_, started)| is_member(started))
         };
-        let has_made_room = design.colocations(unit).any(is_failing_over);
+        let has_made_room = !activity.failed_instances.is_empty() && design.colocations(unit).any(is_failing_over);
         let recoveries = activity
             .completed_starts
             .iter()

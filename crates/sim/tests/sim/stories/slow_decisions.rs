@@ -135,3 +135,11 @@ fn a_stored_checkpoint_keeps_an_outage_of_the_quorum_and_the_leaving_nodes() {
         assert!(state.contains(field), "{field} is missing");
     }
 }
+
+#[test]
+fn a_stored_checkpoint_keeps_the_limit_of_a_clone() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/limited-clone.cbor");
+    let controller = hearth_recording::resume(&std::fs::read(path).unwrap()).unwrap();
+    let state = hearth_recording::state_as_json(&controller).unwrap().to_string();
+    assert!(state.contains(r#""max_instances":1"#));
+}

@@ -122,6 +122,7 @@ const WITH_LOST_SCORES: &[(u64, &str)] = &[
     ),
     (810_023, "a group is not restarted after its predecessor if an unmanaged dependent has delayed its stop"),
     (810_946, "after a blackout, a start overlaps that of an optional predecessor whose group has an unmanaged member"),
+    (4_300_000_155, "an adoption by five nodes requests a separate write for each report"),
     (910_285, "when the nodes shut down in quick succession, a stop overlaps a start that is ordered before it"),
 ];
 
@@ -133,11 +134,17 @@ const WITHOUT_FEATURES: &[(u64, &str)] = &[
     (102_814, "a dependent stays down for a failed local instance that cannot start, although another is running"),
     (105_126, "a resource moves to the other primary when an unrelated dependent enters maintenance"),
     (107_813, "a dependent that fails during a move starts again on its old node"),
+    (112_059, "after a blackout, a group starts although the resource with which it is colocated has no node"),
     (112_633, "a primary is demoted and promoted again while an instance of another clone is starting"),
     (118_534, "a replica moves when a group that avoids the primary becomes unmanaged"),
     (122_710, "a reload releases a stop before the start that is ordered before it has ended"),
+    (124_442, "a group makes room for one that then follows a moving primary to another node"),
     (126_280, "after a colocation is added, a clone stops before its dependent on another node"),
     (128_065, "a dependent starts on an unmanaged primary that is known to be dead"),
     (128_862, "a start does not wait for the stop of a later group member on another node"),
     (129_774, "a move is cancelled halfway when the node that has caused it completes its shutdown"),
+    (
+        131_795,
+        "a dependent is not restarted if its dead primary loses the promotion score before the monitor has ended",
+    ),
 ];
