@@ -112,9 +112,8 @@ impl Fencing {
 
         let is_needed = is_manual || blocks_failover(cluster, node);
         let limited = self.rate_limited_until(now, node).filter(|_| !is_needed);
-        // The peer may be fencing this node for a failure, which does not wait for a turn.
-        let yields = !is_manual && !cluster.has_majority_leases() && resources.executor().awaits_fence();
-        let yields_until = yields.then(|| end_of_first_turns(cluster, lease, now, node)).flatten();
+        let takes_turns = !is_manual && !cluster.has_majority_leases();
+        let yields_until = takes_turns.then(|| end_of_skipped_turns(cluster, resources, lease, now, node)).flatten();
         if let (Some(until), Some(target)) = (limited.max(yields_until), self.fences.get_mut(node)) {
             target.fence.postpone_until(until);
         }
@@ -175,10 +174,28 @@ pub(super) fn fencing_time_slots(
     time_slot_inputs(cluster, lease, now, peer).map(FenceTimeSlots::new)
 }
 
-/// Returns the time at which both nodes have had one turn to fence, or `None` if they are in contact or have never been.
-fn end_of_first_turns(cluster: &Cluster, lease: &Lease, now: Timestamp, peer: &NodeName) -> Option<Timestamp> {
+/// Returns the time at which both nodes have had one turn to fence, if the lost peer may fence outside the turns that this node
+/// computes (R-PAIR-2).
+fn end_of_skipped_turns(
+    cluster: &Cluster,
+    resources: &Resources,
+    lease: &Lease,
+    now: Timestamp,
+    peer: &NodeName,
+) -> Option<Timestamp> {
     let inputs = time_slot_inputs(cluster, lease, now, peer).filter(|_| !cluster.members().is_alive(peer))?;
-    last_two_way_contact(cluster, peer).map(|_| inputs.origin + inputs.local_slot_length + inputs.peer_slot_length)
+    let (contact, heard_at) = (last_two_way_contact(cluster, peer)?, cluster.members().peer(peer)?.last_received_at);
+    let deadtime = cluster.longest_deadtime(peer);
+
+    let origin = if heard_at.since(contact) > deadtime && now.since(heard_at) >= cluster.config().cluster.timing.lease()
+    {
+        // The peer was back for a moment. If it has received a response, it counts its turns from then.
+        heard_at + deadtime
+    } else {
+        // A fence for a failure does not wait for a turn.
+        resources.executor().awaits_fence().then_some(inputs.origin)?
+    };
+    Some(origin + inputs.local_slot_length + inputs.peer_slot_length)
 }
 
 fn last_two_way_contact(cluster: &Cluster, peer: &NodeName) -> Option<Timestamp> {
