@@ -205,6 +205,12 @@ impl Cluster {
         ))
     }
 
+    /// Returns true if an earlier daemon on this node may have been a member, so that the operator may want to return to its release.
+    fn may_have_been_upgraded(&self) -> bool {
+        let node = self.state_with_pending().and_then(|state| state.nodes.get(&self.local));
+        self.replica.write_counter_at_start() > 0 && node.is_none_or(|node| node.generation.0 > 1)
+    }
+
     /// Returns when the delay before the next version upgrade ends.
     pub(crate) fn version_upgrade_deadline(&self) -> Option<Timestamp> {
         self.wire_versions.upgradable_since.map(|since| since + VERSION_UPGRADE_DELAY)
@@ -269,7 +275,7 @@ impl Cluster {
         });
         let Some(name) = missing.next() else {
             // Versions that every release supports are adopted without a delay.
-            let is_delayed = version_in_use >= RELEASED_WIRE_VERSION && self.replica.write_counter_at_start() > 0;
+            let is_delayed = version_in_use >= RELEASED_WIRE_VERSION && self.may_have_been_upgraded();
             let wait = VERSION_UPGRADE_DELAY.as_secs();
             return is_delayed.then(|| {
                 format!("All nodes now support protocol version {newest}; the cluster will switch to it in {wait} s.")
@@ -357,7 +363,7 @@ impl Cluster {
         // The delay keeps a downgrade possible, which is pointless for a version that the abandoned epoch was already
         // using.
         let must_wait = version > RELEASED_WIRE_VERSION.max(self.replica.retained_wire_version().unwrap_or(0))
-            && self.replica.write_counter_at_start() > 0;
+            && self.may_have_been_upgraded();
         if must_wait && now < since + VERSION_UPGRADE_DELAY {
             self.wire_versions.upgradable_since = Some(since);
             return;
