@@ -230,7 +230,7 @@ impl<'a> Allocator<'a> {
         &self.score_rows[item * self.node_count..][..self.node_count]
     }
 
-    fn score_row_mut(&mut self, item: usize) -> &mut [i32] {
+    pub(super) fn score_row_mut(&mut self, item: usize) -> &mut [i32] {
         &mut self.score_rows[item * self.node_count..][..self.node_count]
     }
 

@@ -3,7 +3,7 @@
 use crate::score::allocate::{ActiveNodes, Allocator, PlacementFacts, ScoreSource};
 use crate::score::arithmetic::INFINITY;
 use crate::score::indexed::{ColocationEdge, IndexedModel, ItemKind};
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -62,7 +62,7 @@ pub(crate) fn place_with_orders<'a>(
     explain: bool,
 ) -> OrderedPlacement<'a> {
     let mut banned: BTreeSet<StrandedInstance> = BTreeSet::new();
-    let mut lifted = BTreeSet::new();
+    let (mut lifted, mut pinned) = (BTreeSet::new(), BTreeMap::<usize, Vec<usize>>::new());
     loop {
         let mut allocator = Allocator::new(indexed, facts, explain);
         for instance in &banned {
@@ -71,6 +71,11 @@ pub(crate) fn place_with_orders<'a>(
                 instance.node,
                 ScoreSource::Predecessor(instance.predecessor),
             );
+        }
+        for (unit, nodes) in &pinned {
+            for node in (0..facts.online.len()).filter(|node| !nodes.contains(node)) {
+                allocator.score_row_mut(indexed.units[*unit].item)[node] = -INFINITY;
+            }
         }
         allocator.run();
         let (running, stop_reasons, stranded) = apply_orders(&mut allocator);
@@ -81,10 +86,16 @@ pub(crate) fn place_with_orders<'a>(
             continue;
         }
 
-        // A later ban may have moved the predecessor to the node after all. Each ban is lifted only once, so the loop ends.
+        // A later ban may have moved the predecessor to the node after all. If that happens again, the ban itself is attracting the
+        // predecessor by lowering the node's load, so the predecessor is pinned. No ban is lifted a third time, so the loop ends.
         banned.retain(|ban| {
             let predecessors = &running[indexed.units[ban.predecessor].members.end - 1];
-            !(predecessors.iter().any(|(node, _)| *node == ban.node) && lifted.insert(*ban))
+            let nodes: Vec<usize> = predecessors.iter().map(|(node, _)| *node).collect();
+            let round = (0..2).find(|round| nodes.contains(&ban.node) && lifted.insert((*ban, *round)));
+            if round == Some(1) {
+                pinned.insert(ban.predecessor, nodes);
+            }
+            round.is_none()
         });
         if banned.len() == count {
             return OrderedPlacement { allocator, running, stop_reasons };
