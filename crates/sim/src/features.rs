@@ -30,6 +30,7 @@ impl Simulator {
             FeatureAct::Adopt => {
                 self.power_on(node);
                 self.site.hosts[node].adopts = mutant != Some(Mutant::IgnoresAdoption);
+                self.site.hosts[node].had_other_manager = true;
             }
             FeatureAct::LeaveRunning(group) => self.leave_running(node, group),
         }

@@ -47,6 +47,8 @@ pub struct Host {
     pub config: Config,
     /// True if the daemon is started with `--adopt`.
     pub adopts: bool,
+    /// True if another cluster manager has run on the host since its boot.
+    pub had_other_manager: bool,
     /// The variant of the configuration files.
     pub variant: usize,
     /// The list of nodes in the configuration that the daemon has loaded.
@@ -201,6 +203,7 @@ impl Host {
         Host {
             config,
             adopts: false,
+            had_other_manager: false,
             variant: 0,
             node_list: Vec::new(),
             node_list_since: Timestamp::ZERO,

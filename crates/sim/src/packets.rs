@@ -66,7 +66,8 @@ impl Simulator {
                 is_member: heartbeat.generation.is_some(),
             };
 
-            let is_pair = self.site.is_pair();
+            // A node whose own list has two nodes acts as one of a pair, even if the others have added a third.
+            let is_pair = self.site.is_pair() || self.site.hosts[node].node_list.len() == 2;
             let host = &mut self.site.hosts[node];
             if host.announced.as_ref() != Some(&announced) {
                 host.announced = Some(announced);

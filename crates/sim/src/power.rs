@@ -68,7 +68,7 @@ impl Simulator {
         host.agents.started_or_stopped.clear();
         host.agents.failed_stops.clear();
         host.programs.lose_power();
-        host.adopts = false;
+        (host.adopts, host.had_other_manager) = (false, false);
         host.stored_lease_end = None;
         host.reset_at = None;
         host.slot.poisoned = false;

@@ -115,7 +115,13 @@ impl CommandChecker {
             }
             Request::NodeStandby { node: target, on: true, wait: true, .. } => {
                 let Some(target) = node(target) else { return };
-                self.standby_nodes.insert(target, (command.at, state.epoch.clone(), command.node));
+                // Commands that overlap may take effect in either order.
+                let overlapping = site
+                    .commands
+                    .values()
+                    .filter(|other| !other.done && standby_target(site, other, false) == Some(target));
+                let since = overlapping.map(|other| other.at).fold(command.at, Timestamp::min);
+                self.standby_nodes.insert(target, (since, state.epoch.clone(), command.node));
                 if let Some(spec) = running_on(target).filter(|_| self.is_undisturbed(command)) {
                     reporter.report(format!(
                         "standby: the command has succeeded, but {} runs {}",

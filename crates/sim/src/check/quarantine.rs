@@ -123,7 +123,8 @@ impl QuarantineChecker {
         let has_informed_dc = site.status(from).is_some_and(|status| status.dc.as_deref().is_some_and(is_informed_dc));
         let is_source_healthy =
             self.has_observed_all_losses(site, from) && is_healthy(site, from) && !self.loss_times.contains_key(&from);
-        let has_failures = self.total_failures.keys().any(|(failed_node, _)| *failed_node == from);
+        let has_failures = self.total_failures.keys().any(|(failed_node, _)| *failed_node == from)
+            || site.hosts[from].programs.provider_has_failed;
 
         if recent && has_informed_dc && is_source_healthy && !has_failures && site.cleared_at.is_none() {
             let (name, from) = (site.name(node), site.name(from));

@@ -14,8 +14,10 @@ pub struct MutualFencingChecker {
     /// The time at which a fence device last switched each node off; `None` if a documented exception
     /// (docs/how-to/split-brain.md) applied then.
     off_at: [Option<Timestamp>; 2],
-    /// The incarnation of each daemon when the two nodes last exchanged heartbeats.
+    /// The incarnation of each daemon.
     incarnations: [u64; 2],
+    /// The time at which the newer daemon started. Earlier heartbeats tell it nothing about the turns to fence.
+    started_at: Timestamp,
     /// True if a documented exception, in which both nodes may be switched off, has occurred since the nodes last
     /// exchanged heartbeats.
     is_excused: bool,
@@ -59,18 +61,23 @@ impl MutualFencingChecker {
     fn update_exemption(&mut self, site: &Site) {
         let hosts = [&site.hosts[0], &site.hosts[1]];
         let incarnations = hosts.map(|host| host.incarnation);
+        if incarnations != self.incarnations {
+            (self.incarnations, self.started_at, self.is_excused) = (incarnations, site.now, true);
+        }
         let is_paired = hosts.iter().all(|host| {
             let has_two_voters = host.announced.as_ref().is_some_and(|announced| announced.voters == 2);
             host.is_responsive() && host.pending_resets == 0 && has_two_voters
         });
-        let is_recent = |heard_at: &Timestamp| site.now.since(*heard_at) < site.layout.timing.keepalive * 2;
+        let is_recent = |heard_at: &Timestamp| {
+            *heard_at > self.started_at && site.now.since(*heard_at) < site.layout.timing.keepalive * 2
+        };
         if is_paired && site.excuses.last_heartbeat_at.iter().all(is_recent) {
-            (self.incarnations, self.is_excused) = (incarnations, false);
+            self.is_excused = false;
         }
 
         let is_late = |host: &&crate::host::Host| {
             host.switch == SwitchMode::Slow || host.disk.is_slow(site.now) || !host.is_unfrozen()
         };
-        self.is_excused |= incarnations != self.incarnations || hosts.iter().any(is_late);
+        self.is_excused |= hosts.iter().any(is_late);
     }
 }

@@ -179,7 +179,9 @@ impl Simulator {
         };
 
         if outcome != OpOutcome::Ok {
-            self.append_journal(JournalFact::FoundStopped(instance));
+            // The probe of a promoted role has the same result for a replica and for a dead service.
+            let found = if action == OpAction::Probe { instance } else { instance.in_role(Role::Started) };
+            self.append_journal(JournalFact::FoundStopped(found));
         }
         self.set_promotion_score(node, spec);
         outcome

@@ -90,7 +90,7 @@ fn check_hooks(site: &Site, node: usize, config: &Config, group: &GroupSpec, ope
             // A failed call is repeated only after long pauses.
             Some(last_call) => last_call.is_none_or(|state| allowed.contains(&state)),
             // With adoption, the previous cluster manager has already called the hook.
-            None => host.adopts,
+            None => host.had_other_manager,
         };
         if !is_right {
             open.push((

@@ -139,7 +139,7 @@ impl JournalChecker {
     }
 
     /// Returns false if the instance's group has an unmanaged member, or if that holds for one of its dependents.
-    fn can_stop(&self, instance: &Instance) -> bool {
+    pub(super) fn can_stop(&self, instance: &Instance) -> bool {
         let is_needed = |edge: &&OrderEdge| edge.kind == OrderKind::Mandatory && instance.is_instance_of(&edge.first);
         let edges = self.binding_edges.iter().filter(is_needed);
         let mut dependents = edges.flat_map(|edge| {

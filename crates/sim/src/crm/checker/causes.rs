@@ -49,6 +49,8 @@ pub(super) struct EpisodeActivity {
     pub failed_instances: BTreeSet<Instance>,
     /// The group members that were absent at the beginning, although a later member was active.
     pub missing_members: BTreeSet<Instance>,
+    /// The instances whose restart was waiting for an unmanaged dependent before the last edit.
+    pub postponed_restarts: BTreeSet<Instance>,
     pub stops: Vec<RecordedStop>,
     starts: Vec<(Timestamp, Instance)>,
     /// The starts that have succeeded, with the time of their end.
@@ -111,6 +113,7 @@ impl JournalChecker {
         let is_required = !matches!(state.phase, InstancePhase::Up | InstancePhase::Starting)
             || (needs_restart && instance.role == Role::Started)
             || state.must_restart
+            || self.activity.postponed_restarts.remove(instance)
             || !state.broken_edges.is_empty()
             || self.design.must_leave_node(name, node)
             || self.down_nodes.contains(&node)
@@ -122,6 +125,20 @@ impl JournalChecker {
             is_required,
             is_cleanup: !state.is_active(),
         });
+    }
+
+    /// Returns the instances that are older than a mandatory predecessor, and whose restart an unmanaged dependent is preventing.
+    pub(super) fn postponed_restarts(&self) -> BTreeSet<Instance> {
+        let postponed = self.states.iter().filter(|(instance, state)| {
+            let is_younger = |edge: &OrderEdge| {
+                let oldest = self.predecessors(edge, instance.node).map(|(_, state)| state.since).min();
+                edge.kind == OrderKind::Mandatory && instance.is_instance_of(&edge.then) && oldest > Some(state.since)
+            };
+            self.design.is_managed(&instance.name, instance.node)
+                && self.edges.iter().any(is_younger)
+                && !self.can_stop(instance)
+        });
+        postponed.map(|(instance, _)| instance.clone()).collect()
     }
 
     /// Returns the stops of the episode that nothing explains.

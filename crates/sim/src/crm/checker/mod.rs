@@ -238,6 +238,7 @@ impl JournalChecker {
 
     /// Switches to an edited design. A removed resource keeps its edges until it has stopped.
     pub fn reconfigure(&mut self, design: CrmDesign) {
+        self.activity.postponed_restarts = self.postponed_restarts();
         let edges = design.edges();
         let is_new = |vertex: &OrderVertex| self.design.primitive(&vertex.0).is_none();
         let is_removed = |vertex: &OrderVertex| design.primitive(&vertex.0).is_none();
@@ -282,7 +283,7 @@ impl JournalChecker {
                 let lost = self
                     .states
                     .iter_mut()
-                    .filter(|(other, _)| other.name == instance.name && other.node == instance.node);
+                    .filter(|(other, _)| *other == instance || other.in_role(Role::Started) == *instance);
                 for (_, state) in lost.filter(|(_, state)| state.phase == InstancePhase::Lost(None)) {
                     state.phase = InstancePhase::Lost(Some(entry.at));
                 }

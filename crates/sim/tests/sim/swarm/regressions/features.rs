@@ -174,3 +174,39 @@ fn a_node_that_is_absent_need_not_know_a_command_or_a_version() {
 fn a_node_rejoins_after_a_shutdown_that_was_relayed_to_the_dc() {
     assert_passes(&draw_run(4_200_009_624, None));
 }
+
+#[test]
+fn heartbeats_to_an_earlier_daemon_do_not_align_the_turns_to_fence() {
+    assert_passes(&draw_run(4_400_001_948, None));
+}
+
+#[test]
+fn a_restart_without_adopt_does_not_call_the_adopted_hooks_again() {
+    assert_passes(&draw_run(4_400_009_294, None));
+}
+
+#[test]
+fn a_node_of_a_pair_cannot_know_a_cluster_that_its_peer_has_founded_with_a_third_node() {
+    assert_passes(&draw_run(4_400_011_146, None));
+}
+
+#[test]
+fn a_quarantined_node_gets_a_group_whose_owner_the_provider_has_refused() {
+    assert_passes(&draw_run(4_400_018_161, None));
+}
+
+/// R-PAIR-2: only one node had two-way contact in that moment.
+#[test]
+fn a_pair_that_is_in_contact_for_a_moment_does_not_switch_both_nodes_off() {
+    assert_passes(&draw_run(4_400_025_363, None));
+}
+
+#[test]
+fn overlapping_commands_may_take_effect_in_either_order() {
+    assert_passes(&draw_run(4_400_026_236, None));
+}
+
+#[test]
+fn a_new_cluster_obeys_its_checks_although_its_dc_was_restarted_before_it_formed() {
+    assert_passes(&hearth_sim::swarm::draw_sparse(4_400_011_750, None));
+}
