@@ -10,7 +10,7 @@ use crate::epoch::waiting::{WaitCondition, permit_reason};
 use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::requests::Requests;
-use hearth_cib::{ClusterState, Entry};
+use hearth_cib::{ClusterState, Entry, MemberState};
 use hearth_fencer::{HostProbe, TakeoverDecision, TakeoverSituation, decide_takeover};
 use hearth_types::{NodeName, PermitKind, ResourceId, ResourceKind, Timestamp};
 
@@ -76,8 +76,11 @@ impl EpochState {
             (TakeoverDecision::Permit { evidence, kind, blocked_resources }, Some(peer)) => {
                 let reason = permit_reason(cluster, fencing, now, &peer, (evidence, kind));
                 if situation == TakeoverSituation::Reboot {
+                    // A node must be able to reboot while the operator is working on its peer.
+                    let is_in_doubt = blocked_resources.is_some() && !was_taken_out_of_service(cluster, &peer);
+                    let doubt = self.unknown_mounts_entry(cluster, lease, now, &peer).filter(|_| is_in_doubt);
                     resume_alone(cluster, lease, fx, now, Some(reason).filter(|_| kind != PermitKind::Unfenced));
-                    return false;
+                    return doubt.map(|entry| cluster.propose(entry)).is_some();
                 }
                 self.wait_condition = blocked_resources
                     .and_then(|uncleared| WaitCondition::for_unreleased_resources(&peer, uncleared))
@@ -114,21 +117,12 @@ impl EpochState {
         let text = format!("Continuing without {peer} (permit: {kind}): {reason}.");
         fx.events.record_cause(now, Severity::Warning, "permit", *peer, text);
 
-        let unclean = |reason, running, identity| Entry::Unclean { node: (*peer).clone(), reason, running, identity };
         let mut entries = vec![forced.clone()];
-        let (unknown, cause) = match cluster.cluster_state() {
-            None => {
-                entries.insert(0, cluster.configuration_with_agreed_nodes());
-                (resources_not_released(cluster, &forced, peer), "has no saved state")
-            }
-            Some(state) => {
-                let may_be_up = matches!(self.host_probe(cluster, peer, now), HostProbe::Answering { .. });
-                let may_have_taken_over = may_be_up && !permit.releases_all_resources && !lease.confirmed();
-                (if may_have_taken_over { unguarded_mounts(state, lease, peer) } else { Vec::new() }, "was down")
-            }
-        };
-        if !unknown.is_empty() {
-            entries.push(unclean(format!("this node {cause} and cannot tell what {peer} has mounted"), unknown, None));
+        if cluster.cluster_state().is_none() {
+            entries.insert(0, cluster.configuration_with_agreed_nodes());
+            entries.extend(doubt_entry(peer, "has no saved state", resources_not_released(cluster, &forced, peer)));
+        } else if !permit.releases_all_resources && !lease.confirmed() {
+            entries.extend(self.unknown_mounts_entry(cluster, lease, now, peer));
         }
 
         let still_running =
@@ -136,12 +130,19 @@ impl EpochState {
         if let Some((_, running)) = still_running {
             let reason = "it has no cluster state, and has not stopped everything".to_owned();
             let heartbeat = cluster.members().peer(peer).and_then(|view| view.last_heartbeat.as_ref());
-            entries.push(unclean(reason, running, heartbeat.map(|heartbeat| heartbeat.identity)));
+            let identity = heartbeat.map(|heartbeat| heartbeat.identity);
+            entries.push(Entry::Unclean { node: (*peer).clone(), reason, running, identity });
         }
 
         entries.extend(permit.confirmation_entry(cluster, fencing));
         force_epoch(cluster, lease, *kind, entries);
         self.peer_resigned_epoch = None;
+    }
+
+    /// Returns the entry that keeps a restarted node from mounting what `peer` may have taken over, if the peer's host is up.
+    fn unknown_mounts_entry(&self, cluster: &Cluster, lease: &Lease, now: Timestamp, peer: &NodeName) -> Option<Entry> {
+        let is_up = matches!(self.host_probe(cluster, peer, now), HostProbe::Answering { .. });
+        doubt_entry(peer, "was down", unguarded_mounts(cluster.cluster_state().filter(|_| is_up)?, lease, peer))
     }
 
     /// Replaces the explanation of why this node is waiting with a more specific one, if no heartbeat path is open or
@@ -213,6 +214,20 @@ pub(super) fn release_lost_peer_resources(
     );
     cluster.propose(entry);
     true
+}
+
+/// Returns the entry that marks `running` as possibly active on `peer`, unless it is empty.
+fn doubt_entry(peer: &NodeName, cause: &str, running: Vec<ResourceId>) -> Option<Entry> {
+    let reason = format!("this node {cause} and cannot tell what {peer} has mounted");
+    (!running.is_empty()).then(|| Entry::Unclean { node: peer.clone(), reason, running, identity: None })
+}
+
+/// Returns true if the saved state shows that `peer` was shut down cleanly, or was confirmed to be off.
+fn was_taken_out_of_service(cluster: &Cluster, peer: &NodeName) -> bool {
+    cluster.cluster_state().is_some_and(|state| {
+        state.nodes.get(peer).is_some_and(|node| node.member == MemberState::Left)
+            || state.permit == Some(PermitKind::Fenced)
+    })
 }
 
 /// Returns the file systems that `peer` may have taken over while this node was down, although the saved `state` does not

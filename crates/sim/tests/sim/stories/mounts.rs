@@ -44,3 +44,18 @@ fn a_returning_node_does_not_mount_what_a_peer_without_a_daemon_has_taken_over()
     let played = play_scenario(&format!("{PAIR_SCENARIO_SETUP}{acts}"), None);
     assert_eq!(played.failures, Vec::<String>::new(), "{}", played.text);
 }
+
+#[test]
+fn a_survivor_that_reboots_does_not_mount_what_its_lost_peer_has_taken_over() {
+    let acts = "power-off b\nunwatched 3s\npower-off a\nstart b\nunwatched 8s\nexpect /srv on b\nkill b\nstart a\n\
+        unwatched 8s\nexpect /srv on b\npower-off b\nunwatched 5s\nexpect /srv on a\n";
+    let played = play_scenario(&format!("{PAIR_SCENARIO_SETUP}{acts}"), None);
+    assert_eq!(played.failures, Vec::<String>::new(), "{}", played.text);
+}
+
+#[test]
+fn a_peer_that_was_stopped_cleanly_does_not_keep_a_rebooted_node_from_mounting() {
+    let acts = "stop b\nunwatched 3s\npower-off a\nstart a\nunwatched 8s\nexpect /srv on a\n";
+    let played = play_scenario(&format!("{PAIR_SCENARIO_SETUP}{acts}"), None);
+    assert_eq!(played.failures, Vec::<String>::new(), "{}", played.text);
+}
