@@ -44,7 +44,15 @@ pub(super) fn propose_adoptions(
             cluster.propose(Entry::Assign { group, node: node.clone(), reason: "it was found running there".into() });
         }
     }
-    must_wait
+    must_wait || has_uncommitted_assignment(cluster, &nodes)
+}
+
+/// Returns true if an assignment to one of `nodes` is not committed yet. A node stops adopting only when it sees its assignments.
+/// If a plan withdrew one in the same commit, the group would be adopted and withdrawn endlessly.
+fn has_uncommitted_assignment(cluster: &Cluster, nodes: &[NodeName]) -> bool {
+    let Some((pending, committed)) = cluster.state_with_pending().zip(cluster.cluster_state()) else { return false };
+    let mut assignments = pending.assignments.iter().filter(|(_, assignment)| nodes.contains(&assignment.node));
+    assignments.any(|(group, _)| !committed.assignments.contains_key(group))
 }
 
 /// Pins a group if the planned entry adopts it during maintenance.
