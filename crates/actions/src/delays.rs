@@ -67,7 +67,13 @@ impl Solver<'_> {
         // A dependent that has lost this instance must not keep running with the state of its previous life.
         let stale =
             self.dependent_stops(slot).into_iter().filter(|dependent| dependent.is_forced && !dependent.is_member);
-        let stale = stale.map(|dependent| dependent.slot).filter(|other| self.will_happen(*other, Action::Stop));
+        // A node also waits for the local stops that it does not report. The planner must know that to find a cycle.
+        let is_awaited =
+            |other: &usize| match own.instance.is_assigned && self.slots[*other].instance.node == own.instance.node {
+                true => self.is_possible(ActionRef { slot: *other, action: Action::Stop }),
+                false => self.will_happen(*other, Action::Stop),
+            };
+        let stale = stale.map(|dependent| dependent.slot).filter(is_awaited);
         waits.extend(stale.map(|other| self.wait_for(BlockerKind::StaleDependent, other, Action::Stop)));
 
         // The instance with the newest data often starts slowest, and has no promotion score until then. A failed instance is

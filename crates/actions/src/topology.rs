@@ -150,7 +150,7 @@ impl Topology {
         for (index, group) in model.groups.iter().enumerate() {
             builder.add_group(index, &group.resources);
         }
-        removed.iter().for_each(|resource| _ = builder.add_resource(resource.spec));
+        removed.iter().for_each(|resource| _ = builder.add_resource(resource.spec, &[]));
         removed.iter().for_each(|resource| builder.add_former_order(resource));
         replacements.iter().for_each(|replacement| builder.add_replacement(replacement));
         for vertex in 0..builder.topology.vertices.len() {
@@ -198,7 +198,7 @@ struct TopologyBuilder<'a> {
 }
 
 impl<'a> TopologyBuilder<'a> {
-    fn add_resource(&mut self, spec: &'a ResourceSpec) -> usize {
+    fn add_resource(&mut self, spec: &'a ResourceSpec, members: &[ResourceSpec]) -> usize {
         let Topology { resources, vertices, indices, .. } = &mut self.topology;
         let vertex = *self.vertex_indices.entry((spec.primitive(), spec.is_promoted_role())).or_insert_with(|| {
             vertices.push(Vertex::default());
@@ -225,7 +225,7 @@ impl<'a> TopologyBuilder<'a> {
             is_exclusive: false,
             is_replacement: false,
             is_pinned: false,
-            is_observed: self.graph.is_observed(spec),
+            is_observed: self.graph.is_observed(spec, members),
             uses_capacity: false,
             component: 0,
             rank: 0,
@@ -237,7 +237,7 @@ impl<'a> TopologyBuilder<'a> {
         let is_pinned = members.iter().any(|member| self.graph.management(member) != Management::Managed);
         let (mut previous, mut run) = (None, None);
         for member in members {
-            let index = self.add_resource(member);
+            let index = self.add_resource(member, members);
             run = run.or(Some(index)).filter(|_| member.address().is_some());
 
             let resources = &mut self.topology.resources;

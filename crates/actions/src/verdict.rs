@@ -83,7 +83,7 @@ pub struct Verdict {
     pub stop: Option<PendingAction>,
     /// A mandatory predecessor that is down or going down.
     pub lost_predecessor: Option<ResourceId>,
-    /// True if a mandatory predecessor is not active anywhere that the instance could use it, and Hearth may restart the instance.
+    /// True if a mandatory predecessor is not active anywhere that the instance could use it.
     pub has_no_predecessor: bool,
     /// True if the planner must withdraw the instance because of a lost predecessor.
     pub must_be_withdrawn: bool,
@@ -120,13 +120,10 @@ impl Solver<'_> {
                 start: take(Action::Start),
                 stop: take(Action::Stop),
                 lost_predecessor: slot.lost_predecessor.map(id),
-                has_no_predecessor: !self.resource_of(index).is_pinned
-                    && slot.lost_needs.iter().any(|position| {
-                        let need = &self.topology.vertex_of(slot.resource).needs[*position];
-                        !self
-                            .providers(need, &slot.instance.node)
-                            .any(|provider| self.slots[provider].instance.is_active())
-                    }),
+                has_no_predecessor: slot.lost_needs.iter().any(|position| {
+                    let need = &self.topology.vertex_of(slot.resource).needs[*position];
+                    !self.providers(need, &slot.instance.node).any(|provider| self.slots[provider].instance.is_active())
+                }),
                 must_be_withdrawn: slot.loss.by_planner && !slot.is_frozen,
                 postponed_by: postponed.iter().find(|(slot, _)| *slot == index).map(|(_, resource)| id(*resource)),
             }

@@ -59,11 +59,10 @@ impl Executor {
         !edges.remote_dependents.iter().all(is_only_here) && self.is_restarting(resource, evaluation)
     }
 
-    /// Returns true if other nodes may wait for the stop of a resource's group. Such an order names the first member, but also
-    /// applies when only the later ones restart.
-    fn is_group_observed(&self, resource: &LocalResource) -> bool {
+    /// Returns true if other nodes may wait for the actions of a resource.
+    fn is_observed(&self, resource: &LocalResource) -> bool {
         let group = self.cluster_state.as_ref().and_then(|state| state.model.group(&resource.group));
-        group.and_then(|group| self.graph.edges(group.resources.first()?)).is_some_and(|edges| edges.is_observed)
+        self.graph.is_observed(&resource.spec, group.map_or(&[], |group| &group.resources))
     }
 
     /// Returns true if a local restart must be reported to the cluster. Other nodes need the report to stop dependents,
@@ -77,8 +76,7 @@ impl Executor {
                 .as_ref()
                 .is_some_and(|state| state.wire_version >= hearth_cib::VERIFICATION_WIRE_VERSION);
         let is_awaited = self.graph.edges(&resource.spec).is_some_and(|edges| {
-            edges.is_observed
-                || self.is_group_observed(resource)
+            self.is_observed(resource)
                 || (edges.is_awaited_remotely && edges.remote_dependents.is_empty())
                 || self.promoted_roles_of(resource).next().is_some()
         });
@@ -145,10 +143,12 @@ impl Executor {
         // instance's start in the log.
         let instance = self.instance_of_role(resource).filter(|instance| !instance.withholds_start_report)?;
         let id = &instance.spec.id;
-        // A failing monitor withdraws that score before it exits. Its result decides whether the dependents must stop first.
+        // The result of a monitor or reload decides whether the dependents must stop first. A failing monitor withdraws that
+        // score before it exits.
         let is_planned_demotion = resource.state == ResourcePhase::Running && self.has_lease && !self.stop_everything;
-        if is_planned_demotion && instance.is_running_action(OpAction::Monitor) {
-            return Some(OrderBlocker::transient(format!("it is waiting for the monitor of {id}")));
+        let is_checked = instance.is_running_action(OpAction::Monitor) || instance.is_running_action(OpAction::Reload);
+        if is_planned_demotion && is_checked {
+            return Some(OrderBlocker::transient(format!("it is waiting for an operation of {id}")));
         }
         (action == Action::Start && is_outdated(id, ResourceState::Stale))
             .then(|| OrderBlocker::transient(format!("it is announcing the start of {id}")))
@@ -160,9 +160,7 @@ impl Executor {
         let mut has_doubts = None;
         for id in ids {
             let Some((resource, state)) = self.resources.get(id).zip(self.cluster_state.as_ref()) else { continue };
-            let is_observed = self.graph.is_observed(&resource.spec)
-                || self.is_group_observed(resource)
-                || self.is_stalled_before_start(resource);
+            let is_observed = self.is_observed(resource) || self.is_stalled_before_start(resource);
             let agreed = state.action_forecast(id, &self.local);
             let is_reported =
                 state.wire_version >= OVERRIDES_WIRE_VERSION && state.active_flag(id, &self.local).is_some();

@@ -83,6 +83,7 @@ impl Executor {
             && self.can_apply_changes()
             && !resource.needs_restart()
             && !evaluation.must_stop(id)
+            && !self.promoted_roles_of(resource).any(LocalResource::is_changing_state)
             && !evaluation.probing
         {
             let spec = resource.spec.clone();

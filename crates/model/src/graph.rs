@@ -243,9 +243,11 @@ impl Graph {
         self.role(spec).map(|(edges, _)| edges)
     }
 
-    /// Returns true if actions on other nodes may wait for a resource, so that its node announces its restarts.
-    pub fn is_observed(&self, spec: &ResourceSpec) -> bool {
-        spec.is_promoted_role() || self.edges(spec).is_some_and(|edges| edges.is_observed)
+    /// Returns true if actions on other nodes may wait for a resource, so that its node announces its restarts. An order on a
+    /// group names the first or last of its `members`, but applies to all of them.
+    pub fn is_observed(&self, spec: &ResourceSpec, members: &[ResourceSpec]) -> bool {
+        let mut named = [Some(spec), members.first(), members.last()].into_iter().flatten();
+        spec.is_promoted_role() || named.any(|spec| self.edges(spec).is_some_and(|edges| edges.is_observed))
     }
 
     /// Returns true if a resource has a mandatory predecessor without which it may keep running (`symmetrical=false`). Its placement

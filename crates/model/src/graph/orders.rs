@@ -1,4 +1,4 @@
-//! Compiles the [`OrderedPair`]s of a model, and the orders that anti-colocations imply, into edges.
+//! Compiles the [`OrderedPair`]s of a model, and the orders that colocations imply, into edges.
 
 use crate::graph::cycles::WaitGraph;
 use crate::graph::{Action, Edge, EdgeStrength, Vertex};
@@ -49,6 +49,7 @@ pub(crate) fn compile_orders(model: &Model) -> Vec<WaitingAction> {
             colocation.for_each_pair(|pair| compiler.add_anti_colocation(&pair));
         }
     }
+    compiler.add_role_followers();
 
     let mut waits = core::mem::take(&mut compiler.waits);
     for action in [Action::Start, Action::Stop] {
@@ -251,6 +252,19 @@ impl<'a> OrderCompiler<'a> {
         if let Some((first, second)) = ends.filter(|(first, second)| first.unit != second.unit) {
             self.add_order_edges(first.inverse(), second, options);
             self.add_order_edges(second.inverse(), first, options);
+        }
+    }
+
+    /// Delays the start of a resource that must run with a promoted role while the instance on its node is starting. That
+    /// instance has no current promotion score yet, so the role may still go elsewhere.
+    fn add_role_followers(&mut self) {
+        let start = |(unit, promoted): UnitRole| End { unit, member: None, promoted, action: Action::Start };
+        let options =
+            EdgeOptions { strength: EdgeStrength::Optional, same_node: true, propagates: false, awaits_peers: false };
+        for ((clone, _), followers) in self.dependents.clone().into_iter().filter(|((_, promoted), _)| *promoted) {
+            followers
+                .into_iter()
+                .for_each(|follower| self.add_order_edges(start((clone, false)), start(follower), options));
         }
     }
 

@@ -199,7 +199,7 @@ impl OrderPass<'_, '_> {
     }
 
     /// Applies an order with `symmetrical=false` whose predecessor is not running: the dependent's running instances stay,
-    /// and no others start. Returns false if the order is of another kind, or if no instance stays.
+    /// and none starts or moves. Returns false if the order is of another kind, or if no instance stays.
     fn keep_only_current_instances(&mut self, order: &OrderedPair) -> bool {
         let (unit, members) = (order.then.unit, self.allocator.indexed.units[order.then.unit].members.clone());
         let exempt = self.exempt_instances(order);
@@ -207,14 +207,14 @@ impl OrderPass<'_, '_> {
             .iter()
             .map(|(node, _)| *node)
             .partition(|node| exempt.iter().any(|(other, _)| other == node));
-        if order.choice.is_some() || kept.is_empty() || new.is_empty() {
+        if order.choice.is_some() || exempt.is_empty() || new.is_empty() {
             return false;
         }
 
         members.for_each(|member| self.running[member].retain(|(node, _)| kept.contains(node)));
         self.strand_instances(order, new);
         self.enqueue(unit);
-        true
+        !kept.is_empty()
     }
 
     /// Records that the dependent's instances on these nodes lack their predecessor.

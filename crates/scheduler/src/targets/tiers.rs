@@ -62,7 +62,13 @@ impl TierRestriction {
         self.subjects.iter().any(|TierSubject { unit, is_promoted }| {
             let nodes = if *is_promoted { &placements[*unit].promoted } else { &placements[*unit].nodes };
             let is_missing = nodes.is_empty() && self.lowest_tier.is_requested();
-            is_missing || nodes.iter().any(|node| self.is_excluded(*node))
+            // A further primary has to use a lower tier if the better nodes have one already.
+            let has_better_node = |node: usize| {
+                !is_promoted
+                    || (0..self.tiers.len())
+                        .any(|other| self.tiers[other] > self.tiers[node] && !nodes.contains(&other))
+            };
+            is_missing || nodes.iter().any(|node| self.is_excluded(*node) && has_better_node(*node))
         })
     }
 

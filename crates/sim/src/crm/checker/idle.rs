@@ -189,7 +189,12 @@ impl JournalChecker {
         // As in Pacemaker, the failure of any member bans the whole instance of a cloned group. A failed promotion bans the role.
         let is_banned = |node: usize| {
             let is_whole = unit.enabled_members().iter().all(|member| self.is_available(&member.name, node));
-            (unit.clone.is_some() && !is_whole) || (role == Role::Promoted && self.failed_promotions.contains(&node))
+            (unit.clone.is_some() && !is_whole)
+                || (role == Role::Promoted
+                    && self
+                        .failed_promotions
+                        .iter()
+                        .any(|(failed, at)| *at == node && unit.members.iter().any(|member| member.name == *failed)))
         };
         let node = idle.find(|node| self.could_run(unit, name, role, *node) && !is_banned(*node))?;
         let text = format!("{name} could be {role:?} on {}, but is not", node_name(node));

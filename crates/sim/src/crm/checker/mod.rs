@@ -140,8 +140,8 @@ pub struct JournalChecker {
     /// The action that is running, by primitive and node.
     running_actions: BTreeMap<(String, usize), &'static str>,
     unstartable: BTreeSet<(String, usize)>,
-    /// The nodes on which a promotion has failed since the failures were last cleared.
-    failed_promotions: BTreeSet<usize>,
+    /// The primitives whose promotion has failed since the failures were last cleared, each with its node.
+    failed_promotions: BTreeSet<(String, usize)>,
     /// The primitives that were on the node with the attribute `maintenance` when that was set.
     in_node_maintenance: BTreeSet<String>,
     /// The nodes that have no power or are shutting down.
@@ -193,8 +193,7 @@ impl JournalChecker {
             }
             // The restart of a daemon clears the failures on its node, so their resources are tried there again.
             PlanEvent::RestartDaemon(node)
-                if self.failed_promotions.contains(node)
-                    || self.unstartable.iter().any(|(_, broken_node)| broken_node == node) =>
+                if self.unstartable.union(&self.failed_promotions).any(|(_, broken_node)| broken_node == node) =>
             {
                 self.activity.on_event(now, &PlanEvent::Repair);
             }
@@ -228,7 +227,7 @@ impl JournalChecker {
         let mut edited = self.design.clone();
         edited.apply(edit);
         let is_changed = |name: &str| edited.primitive(name) != self.design.primitive(name);
-        self.unstartable.iter().any(|(name, _)| is_changed(name))
+        self.unstartable.union(&self.failed_promotions).any(|(name, _)| is_changed(name))
     }
 
     /// Records that the primitive's start fails on the node.
@@ -385,7 +384,8 @@ impl JournalChecker {
                 state.into_iter().for_each(|state| state.params = Some(params));
             }
             (AgentAction::Start, ActionResult::Failed, _) => {
-                self.failed_promotions.extend((instance.role == Role::Promoted).then_some(instance.node));
+                self.failed_promotions
+                    .extend((instance.role == Role::Promoted).then(|| (instance.name.clone(), instance.node)));
                 self.mark_lost(instance, Some(self.now));
             }
             (AgentAction::Start | AgentAction::Stop, _, Some(state)) if state.is_active() => {

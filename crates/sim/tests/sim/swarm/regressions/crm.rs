@@ -67,6 +67,13 @@ const AS_DRAWN: &[(u64, &str)] = &[
     ),
     (4_100_002_246, "when maintenance ends, a start under an old assignment overlaps that of an optional predecessor"),
     (4_100_004_835, "a start does not wait for the stop of a resource that is assigned to its node again meanwhile"),
+    (4_300_011_347, "with `symmetrical=false`, a resource stops because it prefers a node on which it cannot start"),
+    (4_300_011_983, "after an outage, a group follows a promoted role whose instance has not started yet"),
+    (4_300_013_020, "a group with a member in maintenance is never restarted after the failover of its predecessor"),
+    (4_300_013_821, "a recovery deadlocks, because the planner overlooks a stop that the node does not report"),
+    (4_300_016_823, "a stop does not wait for the start of a group's first member on another node"),
+    (4_300_019_370, "a demotion overlaps a reload"),
+    (4_300_019_611, "adopting two primaries moves one of them"),
 ];
 
 const WITH_LOST_SCORES: &[(u64, &str)] = &[
