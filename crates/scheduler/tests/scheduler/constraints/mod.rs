@@ -176,7 +176,7 @@ fn resources_of_a_lost_node_move_only_after_fencing() {
     assert!(converge(&mut scenario).is_empty());
     scenario.apply("lost b");
     // The resources of the lost node may still be running there, and no score overrides that (R-TAKE-3).
-    assert_eq!(converge(&mut scenario), ["stop web"]);
+    assert_eq!(converge(&mut scenario), ["limit web from web"]);
     let generation = scenario.cluster_state.nodes[&node("b")].generation;
     let (method, up_to_index) = ("its power is off".to_owned(), scenario.cluster_state.applied);
     scenario.commit(Entry::Fenced { node: node("b"), generation, confirmation: method, up_to_index, request: None });
