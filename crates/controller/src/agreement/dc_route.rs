@@ -7,9 +7,6 @@ use hearth_cib::Entry;
 use hearth_types::NodeName;
 use std::time::Duration;
 
-/// The most entries that are proposed in one message, so that it stays within the size that a channel accepts.
-const MAX_ENTRIES_PER_MESSAGE: usize = 256;
-
 impl Agreement {
     /// Proposes entries if this node is the DC, and otherwise sends them to the DC. Returns false if no DC is
     /// reachable.
@@ -21,9 +18,7 @@ impl Agreement {
                 }
                 true
             }
-            _ => entries
-                .chunks(MAX_ENTRIES_PER_MESSAGE)
-                .all(|chunk| self.send_to_dc(cluster, PeerMessage::Propose(chunk.to_vec()))),
+            _ => self.send_to_dc(cluster, PeerMessage::Propose(entries)),
         }
     }
 

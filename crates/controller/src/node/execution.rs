@@ -25,21 +25,22 @@ impl Node {
             return;
         }
 
-        self.feed_executor(now, [input]);
+        for output in self.call_executor(now, [input]) {
+            self.handle_executor_output(now, output);
+        }
     }
 
-    /// Passes the results of several operations to the executor.
+    /// Passes the results of several operations to the executor, and sends the resulting reports in one message.
     pub(super) fn handle_op_results(&mut self, now: Timestamp, watched: Vec<ResourceId>, mut results: Vec<OpResult>) {
         results.retain(|result| !self.resources.handle_notify_result(&self.cluster, &mut self.fx, now, result));
         let delegated = watched.into_iter().map(|resource| ExecutorInput::MonitorDelegated { resource });
-        self.feed_executor(now, delegated.chain(results.into_iter().map(ExecutorInput::OpFinished)));
-    }
 
-    /// Carries out the executor's outputs for `inputs`, and sends the resulting log entries in one message.
-    fn feed_executor<'a>(&mut self, now: Timestamp, inputs: impl IntoIterator<Item = ExecutorInput<'a>>) {
         let mut entries = Vec::new();
-        for output in self.call_executor(now, inputs) {
-            self.handle_executor_output(now, output, &mut entries);
+        for output in self.call_executor(now, delegated.chain(results.into_iter().map(ExecutorInput::OpFinished))) {
+            match output {
+                ExecutorOutput::Report(report) => entries.push(self.prepare_report(now, &report)),
+                output => self.handle_executor_output(now, output),
+            }
         }
         if !entries.is_empty() {
             self.agreement.submit_entries(&mut self.cluster, entries);
@@ -209,7 +210,9 @@ impl Node {
             }
         }
         if !probe_results.is_empty() {
-            self.feed_executor(now, probe_results);
+            for output in self.call_executor(now, probe_results) {
+                self.handle_executor_output(now, output);
+            }
         }
         if permissions_changed && suspected_takeover.is_some() {
             self.send_to_executor(now, ExecutorInput::Permissions(permissions));
@@ -238,7 +241,7 @@ impl Node {
     }
 
     /// Carries out an output of the executor. Commands for the local host are passed on to the driver.
-    fn handle_executor_output(&mut self, now: Timestamp, output: ExecutorOutput, entries: &mut Vec<Entry>) {
+    fn handle_executor_output(&mut self, now: Timestamp, output: ExecutorOutput) {
         match output {
             ExecutorOutput::StartOp(request) => {
                 if request.action == OpAction::Start && request.resource.address().is_some() {
@@ -252,14 +255,17 @@ impl Node {
                 }
                 self.fx.out.push(Output::StartOp(self.resources.with_notify_variables(&self.cluster, request)));
             }
-            ExecutorOutput::Report(report) => entries.push(self.prepare_report(now, &report)),
+            ExecutorOutput::Report(report) => {
+                let entry = self.prepare_report(now, &report);
+                self.agreement.submit_entries(&mut self.cluster, vec![entry]);
+            }
             ExecutorOutput::ProbesDone => {
                 self.resources.finish_probes();
                 self.fx.boot_note_dirty = true;
                 let entry =
                     Entry::Probed { node: self.cluster.local().clone(), incarnation: self.cluster.incarnation() };
                 if !self.merger.is_merging() {
-                    entries.push(entry);
+                    self.agreement.submit_entries(&mut self.cluster, vec![entry]);
                 }
             }
             // An announcement that became due while this node was paused would lead the clients back to it (R-MEM-5).

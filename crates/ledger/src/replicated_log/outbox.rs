@@ -51,19 +51,8 @@ impl ReplicatedLog {
                 self.outputs.push(LogOutput::Persist { state: Some(state_file), lines: Vec::new(), write_counter });
             } else {
                 let lines = lines.iter().map(|line| serde_json::to_string(line).unwrap_or_default()).collect();
-                self.queue_lines(lines, write_counter);
+                self.outputs.push(LogOutput::Persist { state: None, lines, write_counter });
             }
-        }
-    }
-
-    /// Adds lines to the last queued write of the journal, so that entries that are proposed together need one write.
-    fn queue_lines(&mut self, lines: Vec<String>, write_counter: u64) {
-        match self.outputs.iter_mut().rfind(|output| matches!(output, LogOutput::Persist { .. })) {
-            Some(LogOutput::Persist { state: None, lines: queued, write_counter: queued_counter }) => {
-                queued.extend(lines);
-                *queued_counter = write_counter;
-            }
-            _ => self.outputs.push(LogOutput::Persist { state: None, lines, write_counter }),
         }
     }
 
