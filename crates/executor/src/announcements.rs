@@ -198,9 +198,10 @@ impl Executor {
         let id = &resource.spec.id;
         match evaluation.intent(id) {
             // Other nodes ignore the outlook of an unmanaged instance. It is reported now so that it is already in the
-            // cluster state when management resumes.
+            // cluster state when management resumes or begins.
             ResourceIntent::HandsOff
                 if self.management_mode(resource) != Management::Managed
+                    || self.awaits_adoption(resource)
                     || state.maintenance_of(&resource.group).is_some() =>
             {
                 Some(ActionForecast::MayRestart)

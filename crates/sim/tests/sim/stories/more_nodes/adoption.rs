@@ -17,10 +17,10 @@ fn mark_running_before_adoption(world: &mut Simulator, node: usize, ids: &[&str]
     host.adopts = true;
 }
 
-/// Runs until `web` has at most one instance. The checkers would end the run for the duplicate that the test has set up.
+/// Runs until each script has at most one instance. The checkers would end the run for the duplicates that the test has set up.
 fn run_until_single_instance(cluster: &mut TestCluster) {
     let end = cluster.site.now + ms(4000);
-    while cluster.nodes_running("web").len() > 1 {
+    while ["web", "cron"].iter().any(|id| cluster.nodes_running(id).len() > 1) {
         assert!(cluster.site.now < end, "{}", cluster.report());
         cluster.violations.clear();
         cluster.run(ms(1));

@@ -129,7 +129,7 @@ const WITH_LOST_SCORES: &[(u64, &str)] = &[
     ),
     (810_023, "a group is not restarted after its predecessor if an unmanaged dependent has delayed its stop"),
     (810_946, "after a blackout, a start overlaps that of an optional predecessor whose group has an unmanaged member"),
-    (4_300_000_155, "an adoption by five nodes requests a separate write for each report"),
+    (4_300_000_155, "an adoption by five nodes reports three forecasts for each resource"),
     (4_300_004_392, "the checker finds no cause for a restart that an unmanaged dependent has postponed"),
     (4_300_008_174, "an interleaved instance stays down although its predecessor with `clone-max` runs on that node"),
     (4_300_009_697, "the checker assumes that the probe of a promoted role reveals a dead replica"),
