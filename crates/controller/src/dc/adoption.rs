@@ -71,7 +71,9 @@ fn adoption_steps(cluster: &Cluster, node: &NodeName) -> Vec<(GroupId, AdoptionS
     let Some(state) = cluster.state_with_pending().filter(|state| state.check_node_assignable(node).is_ok()) else {
         return Vec::new();
     };
-    let groups = state.model.groups.iter();
+    // A plan may be withdrawing an adopted group before the node has reported the end of its adoption.
+    let committed_owner = |group| Some(&cluster.cluster_state()?.assignments.get(group)?.node);
+    let groups = state.model.groups.iter().filter(|group| committed_owner(&group.id) != Some(node));
     groups.filter_map(|group| Some((group.id.clone(), cluster.adoption_step(state, group, node)?))).collect()
 }
 
