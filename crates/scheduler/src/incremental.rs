@@ -3,6 +3,7 @@
 
 use crate::management::is_in_maintenance;
 use crate::steps::Planner;
+use crate::targets::facts::awaits_fence;
 use crate::targets::{GroupTarget, PlacementTransition, Targets, compute_targets};
 use crate::{LiveView, PlannedAction};
 use alloc::collections::BTreeSet;
@@ -164,6 +165,7 @@ impl IncrementalPlanner {
             && state.placements == previous.placements
             && state.failures == previous.failures
             && state.attributes == previous.attributes
+            && state.node_order.iter().all(|node| awaits_fence(state, node) == awaits_fence(previous, node))
             && !affected.iter().any(affects_placement)
     }
 

@@ -26,6 +26,11 @@ pub fn promotion_score(state: &ClusterState, model: &Model, primitive: &str, nod
     state.promotion_score(primitive, node).or_else(configured).filter(|value| !value.is_empty()).and_then(Score::parse)
 }
 
+/// Returns true if a node is not a member, and still has resources that cannot fail over yet.
+pub(crate) fn awaits_fence(state: &ClusterState, node: &NodeName) -> bool {
+    !state.is_admitted(node) && state.resources_active_on(node).any(|id| state.awaits_stop(id, node))
+}
+
 /// The inputs of a placement. It maps the top-level resources of resources.crm to the groups of the cluster state.
 #[derive(Clone)]
 pub(crate) struct PlacementContext<'a> {
@@ -297,7 +302,7 @@ impl<'a> PlacementContext<'a> {
             let (state, node) = (self.cluster_state, &self.cluster_state.node_order[node_index]);
             let is_load_changing = match state.is_admitted(node) {
                 true => obstacle.as_ref().is_some_and(|obstacle| obstacle.eviction.is_none()),
-                false => state.resources_active_on(node).any(|id| state.awaits_stop(id, node)),
+                false => awaits_fence(state, node),
             };
             if is_load_changing {
                 engine.suspend_balancing();

@@ -180,7 +180,7 @@ fn resources_of_a_lost_node_move_only_after_fencing() {
     let generation = scenario.cluster_state.nodes[&node("b")].generation;
     let (method, up_to_index) = ("its power is off".to_owned(), scenario.cluster_state.applied);
     scenario.commit(Entry::Fenced { node: node("b"), generation, confirmation: method, up_to_index, request: None });
-    assert_eq!(converge(&mut scenario), ["start data on a", "start vip on a", "start web on c"]);
+    assert_eq!(converge(&mut scenario), ["stop web, start data on a", "start vip on a", "start web on c"]);
 }
 
 /// Harm: the new instance of a lost resource starts under a dependent that still uses the old one.

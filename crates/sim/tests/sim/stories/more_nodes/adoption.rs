@@ -196,7 +196,7 @@ fn a_resource_found_on_a_banned_node_is_adopted_only_once() {
     let mut world = Simulator::new(crate::stories::crm_cluster::layout(crm, 2), 1, None);
     mark_running_before_adoption(&mut world, B, &["app"]);
 
-    [A, B].into_iter().for_each(|node| world.start_daemon(node));
+    [A, B].into_iter().for_each(|node| world.act(&hearth_sim::Act::Start(node)));
     world.run(ms(4000));
     assert_eq!(world.site.running_on(&"app".into()), [A]);
     let entries = world.site.hosts[A].controller.as_ref().unwrap().cluster_state().unwrap().applied.0;
