@@ -435,6 +435,7 @@ impl ReplicatedLog {
     pub(crate) fn load_epoch(&mut self) {
         self.paxos = None;
         self.applied_count = 0;
+        self.stalled_ticks = 0;
         self.cluster_state = None;
 
         let Some(stored_epoch) = &self.durable.epoch else { return };
