@@ -51,7 +51,7 @@ impl Announcer {
                 format!("{ip} cannot be announced: there is no interface {interface}"),
             )
         })?;
-        if !snapshot.find_address(ip).any(|(_, holder)| holder.index == link.index) {
+        if !self.is_on_link(ip, link.index)? {
             return Err(io::Error::new(
                 io::ErrorKind::AddrNotAvailable,
                 format!("{ip} is not announced: it is not on {interface} any more"),
@@ -88,6 +88,17 @@ impl Announcer {
             };
         }
         Ok(())
+    }
+
+    fn is_on_link(&self, ip: IpAddr, index: u32) -> io::Result<bool> {
+        let is_cached = || -> io::Result<bool> {
+            Ok(self.cache.snapshot()?.find_address(ip).any(|(_, holder)| holder.index == index))
+        };
+        // The kernel reports a new IPv6 address late.
+        if ip.is_ipv6() && !is_cached()? {
+            self.cache.query_ipv6_address(ip, index)?;
+        }
+        is_cached()
     }
 
     /// Announces a newly added address at each time of [`ANNOUNCE_BURST`].
