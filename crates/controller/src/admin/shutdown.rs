@@ -32,7 +32,11 @@ fn can_agree_with_peers(cluster: &Cluster) -> bool {
         ClusterMode::Pair(_) => {
             cluster.cluster_state().is_some_and(|state| state.voters.len() > 1) && cluster.replica().is_voter()
         }
-        ClusterMode::Majority => cluster.has_quorum() && cluster.replica().is_member(),
+        ClusterMode::Majority => {
+            // The previous DC knows of no DC during an election, while the other voters still name it.
+            let followers = cluster.count_voters(true, |heartbeat| heartbeat.dc.as_ref() == Some(cluster.local()));
+            (cluster.has_quorum() || cluster.is_majority(followers)) && cluster.replica().is_member()
+        }
     };
     agrees && cluster.disk_error().is_none() && cluster.members().peers().any(|(_, peer)| peer.is_alive())
 }

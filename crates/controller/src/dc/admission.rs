@@ -129,7 +129,9 @@ fn propose_admission(
         return;
     }
 
-    let is_first_admission = node_state.generation == MembershipGeneration::default();
+    // A daemon may be restarted before it has learnt of its admission.
+    let is_repeated = state.is_admitted(&name) && node_state.identity == Some(identity) && !node_state.has_probed;
+    let is_first_admission = node_state.generation == MembershipGeneration::default() || is_repeated;
     let mut next = state.clone();
     let entry = Entry::Admit { node: name.clone(), identity, incarnation };
     if let Err(rejection) = next.apply(next.applied.next(), &entry) {

@@ -214,14 +214,18 @@ impl<'a> PlacementContext<'a> {
         }
     }
 
+    pub(super) fn is_unmanaged(&self, unit: &PlacementUnit) -> bool {
+        let state = self.cluster_state;
+        self.groups_of(unit, false).iter().all(|id| {
+            state.model.group(id).is_some_and(|group| management_mode(state, self.view, group) != Management::Managed)
+        })
+    }
+
     /// Returns an engine with all inputs for a placement.
     pub(crate) fn build_engine(&self, exceptions: &PlacementExceptions) -> ScoringEngine<'a> {
-        let (state, mut engine) = (self.cluster_state, self.base_engine());
-        let is_unmanaged = |id: &GroupId| {
-            state.model.group(id).is_some_and(|group| management_mode(state, self.view, group) != Management::Managed)
-        };
+        let mut engine = self.base_engine();
         for (index, unit) in self.model.units.iter().enumerate() {
-            if self.groups_of(unit, false).iter().all(is_unmanaged) {
+            if self.is_unmanaged(unit) {
                 engine.suspend_target_role(index);
                 if !self.positions[index].nodes.is_empty() {
                     engine.set_unmanaged(index);

@@ -23,11 +23,15 @@ impl PlacementContext<'_> {
         let failed: BTreeSet<&str> = self.cluster_state.failures.keys().map(|(id, ..)| id.as_str()).collect();
         for (index, unit) in self.model.units.iter().enumerate().filter(|_| !failed.is_empty()) {
             let has_failed = unit.members.iter().any(|member| failed.contains(member.id.text.as_str()));
-            if !has_failed || placements[index].running_count() >= unit.enabled_members(&self.model.defaults).len() {
+            if !has_failed
+                || self.colocated_count(index, &placements) >= unit.enabled_members(&self.model.defaults).len()
+            {
                 continue;
             }
 
-            let primaries = self.colocation_primaries(index).into_iter();
+            let is_misplaced =
+                |primary: &usize| !self.is_unmanaged(unit) || placements[*primary].nodes != placements[index].nodes;
+            let primaries = self.colocation_primaries(index).into_iter().filter(is_misplaced);
             let evicted: Vec<_> =
                 primaries.filter_map(|primary| Some((primary, *placements[primary].nodes.first()?))).collect();
             if evicted.is_empty() {
@@ -37,13 +41,21 @@ impl PlacementContext<'_> {
             let mut trial = exceptions.clone();
             trial.evicted_units.extend(evicted);
             let moved = self.build_engine(&trial).place();
-            if moved[index].running_count() > placements[index].running_count()
+            if self.colocated_count(index, &moved) > self.colocated_count(index, &placements)
                 && units_running_less(&placements, &moved).next().is_none()
             {
                 (*exceptions, placements) = (trial, moved);
             }
         }
         placements
+    }
+
+    /// Returns the number of members that run on the node of their primaries. An unmanaged resource keeps running without them.
+    fn colocated_count(&self, index: usize, placements: &[UnitPlacement]) -> usize {
+        let is_elsewhere = |primary: &usize| placements[*primary].nodes != placements[index].nodes;
+        let is_left_behind =
+            self.is_unmanaged(&self.model.units[index]) && self.colocation_primaries(index).iter().any(is_elsewhere);
+        if is_left_behind { 0 } else { placements[index].running_count() }
     }
 
     /// Returns the top-level resources, other than clones, with which `dependent` must be colocated, directly or

@@ -133,6 +133,8 @@ const WITH_LOST_SCORES: &[(u64, &str)] = &[
     (4_300_004_392, "the checker finds no cause for a restart that an unmanaged dependent has postponed"),
     (4_300_008_174, "an interleaved instance stays down although its predecessor with `clone-max` runs on that node"),
     (4_300_009_697, "the checker assumes that the probe of a promoted role reveals a dead replica"),
+    (4_500_019_135, "an election during `stop --all` makes the previous DC ignore the orders between nodes"),
+    (4_500_019_424, "a resource leaves an indirect dependent that has failed earlier and becomes unmanaged"),
     (910_285, "when the nodes shut down in quick succession, a stop overlaps a start that is ordered before it"),
 ];
 

@@ -210,3 +210,13 @@ fn overlapping_commands_may_take_effect_in_either_order() {
 fn a_new_cluster_obeys_its_checks_although_its_dc_was_restarted_before_it_formed() {
     assert_passes(&hearth_sim::swarm::draw_sparse(4_400_011_750, None));
 }
+
+#[test]
+fn a_pair_starts_again_after_its_cables_were_pulled_during_a_shutdown() {
+    assert_passes(&draw_run(4_600_009_383, None));
+}
+
+#[test]
+fn a_node_adopts_although_its_daemon_was_restarted_during_its_admission() {
+    assert_passes(&draw_run(4_600_008_999, None));
+}
