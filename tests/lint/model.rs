@@ -5,19 +5,8 @@ use crate::source::{
 };
 
 /// Crates in which an `@` can only belong to the id of a clone instance. Others also handle systemd units and URLs.
-const CRATES_WITHOUT_AT_SIGNS: [&str; 11] = [
-    "model",
-    "codec",
-    "cib",
-    "actions",
-    "scheduler",
-    "executor",
-    "forecast",
-    "dryrun",
-    "controller",
-    "control",
-    "duties",
-];
+const CRATES_WITHOUT_AT_SIGNS: [&str; 10] =
+    ["model", "codec", "cib", "actions", "scheduler", "executor", "forecast", "controller", "control", "duties"];
 
 /// A source file of the product.
 struct SourceFile {
@@ -80,7 +69,8 @@ fn one_function_expands_orders() {
 /// exempt.
 #[test]
 fn the_parts_of_the_model_stay_together() {
-    let owners = ["model/", "config/src/value/recorded.rs", "controller/src/report/answers.rs", "dryrun/src/lib.rs"];
+    let owners =
+        ["model/", "config/src/value/recorded.rs", "controller/src/report/answers.rs", "forecast/src/dry_run/mod.rs"];
     check_product_sources(&owners, |source| {
         let has_rules = |at: &usize| find_word(&source.code[next_block(&source.code, *at)], "Rules").next().is_some();
         source.violations_at(find_word(&source.code, "struct").filter(has_rules), "hold a `CompiledModel`")

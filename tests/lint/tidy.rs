@@ -55,8 +55,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("actions", &["types", "model", "cib"]),
     ("executor", &["types", "model", "cib", "actions"]),
     ("scheduler", &["types", "model", "cib", "actions"]),
-    ("forecast", &["types", "model", "config", "control", "cib", "fencer", "scheduler"]),
-    ("dryrun", &["types", "model", "crm", "config", "cib", "executor", "scheduler"]),
+    ("forecast", &["types", "model", "crm", "config", "control", "cib", "fencer", "executor", "scheduler"]),
     (
         "controller",
         &[
@@ -114,7 +113,6 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "model",
             "crm",
             "scheduler",
-            "dryrun",
             "controller",
             "recording",
             "runtime",
@@ -164,7 +162,6 @@ const NO_STD_CRATES: &[&str] = &[
     "slots",
     "executor",
     "forecast",
-    "dryrun",
 ];
 
 /// The crates that must be deterministic although they use the standard library.

@@ -7,7 +7,7 @@
 use crate::cancel::Cancel;
 use crate::http::{self, BodyExcerpt, Request};
 use crate::operation::format_duration;
-use crate::process::{self, Invocation, Termination, reason};
+use crate::process::{self, Invocation, ProcessResult, Termination, reason};
 use crate::script::Scripts;
 use anyhow::{Context, Result, anyhow, bail};
 use hearth_net::Link;
@@ -27,19 +27,38 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The delay between the first two attempts of a start. Each later delay is twice as long.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// The time for which a starting check may fail before its response is reported. Most services answer sooner.
+const FIRST_REPORT_DELAY: Duration = Duration::from_secs(2);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Bytes of a page that are held in memory while searching for the expected text.
 const SEARCH_WINDOW: usize = 256 << 10;
 /// The number of bytes of a process name that the kernel keeps.
 const MAX_PROCESS_NAME_BYTES: usize = 15;
 
+/// A callback that learns why the start of a check is waiting, and `None` when that start has ended.
+pub type WaitCallback = Box<dyn Fn(&ResourceId, Option<String>) + Send + Sync>;
+
 /// Runs one operation on a check resource.
-pub(crate) async fn run(scripts: &Scripts, request: &OpRequest, cancel: &mut Cancel) -> OpOutcome {
+pub(crate) async fn run(
+    scripts: &Scripts,
+    request: &OpRequest,
+    cancel: &mut Cancel,
+    on_wait: &WaitCallback,
+) -> OpOutcome {
     let marker = marker_path(scripts, &request.resource.id);
     let check = match HealthCheck::parse(&request.resource.args) {
         Ok(check) => check,
         Err((reason, remedy)) => return OpOutcome::Failed { code: None, message: format!("{reason}; {remedy}") },
     };
 
+    let mut last_report: Option<Instant> = None;
+    let began_at = Instant::now();
+    let on_failure = |reason: &anyhow::Error| {
+        if last_report.map_or(began_at.elapsed() >= FIRST_REPORT_DELAY, |at| at.elapsed() >= REPORT_INTERVAL) {
+            last_report = Some(Instant::now());
+            on_wait(&request.resource.id, Some(format!("{reason:#}")));
+        }
+    };
     let operation = async {
         match request.action {
             OpAction::Probe => match marker.try_exists() {
@@ -48,7 +67,7 @@ pub(crate) async fn run(scripts: &Scripts, request: &OpRequest, cancel: &mut Can
                 Err(error) => failure_outcome(format!("{}: {error}", marker.display())),
             },
             OpAction::Monitor => monitor(scripts, &check, request.timeout).await,
-            OpAction::Start => start(scripts, &check, request, &marker).await,
+            OpAction::Start => start(scripts, &check, request, &marker, on_failure).await,
             OpAction::Stop => match fs::remove_file(&marker) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                     failure_outcome(format!("{}: {error}", marker.display()))
@@ -59,10 +78,14 @@ pub(crate) async fn run(scripts: &Scripts, request: &OpRequest, cancel: &mut Can
         }
     };
 
-    tokio::select! {
+    let outcome = tokio::select! {
         outcome = operation => outcome,
         () = cancel.cancelled() => OpOutcome::Cancelled,
+    };
+    if last_report.is_some() {
+        on_wait(&request.resource.id, None);
     }
+    outcome
 }
 
 /// Returns the path of the file that records that the check has started.
@@ -87,7 +110,13 @@ async fn monitor(scripts: &Scripts, check: &HealthCheck<'_>, timeout: Duration) 
         .map_or_else(|error| failure_outcome(format!("{error:#}")), |()| OpOutcome::Ok)
 }
 
-async fn start(scripts: &Scripts, check: &HealthCheck<'_>, request: &OpRequest, marker: &Path) -> OpOutcome {
+async fn start(
+    scripts: &Scripts,
+    check: &HealthCheck<'_>,
+    request: &OpRequest,
+    marker: &Path,
+    mut on_failure: impl FnMut(&anyhow::Error),
+) -> OpOutcome {
     let timeout = scripts.time_limit(request, Duration::ZERO);
     let deadline = Instant::now() + timeout;
     let mut backoff = INITIAL_BACKOFF;
@@ -101,6 +130,7 @@ async fn start(scripts: &Scripts, check: &HealthCheck<'_>, request: &OpRequest, 
                 crate::time_limit::timeout_advice(request)
             ));
         }
+        on_failure(&reason);
         tokio::time::sleep(backoff).await;
         backoff = (backoff * 2).min(MAX_BACKOFF);
     }
@@ -126,7 +156,7 @@ pub(crate) async fn attempt_check(scripts: &Scripts, check: &HealthCheck<'_>, ti
             }
             HealthCheck::Process(name) => find_process(name).await.map(drop),
             HealthCheck::Carrier(interface) => check_carrier(interface),
-            HealthCheck::Command { program, args } => run_command(scripts, program, args, timeout).await,
+            HealthCheck::Command { program, args } => run_command(scripts, program, args, timeout).await?.1,
         }
     };
 
@@ -171,7 +201,13 @@ async fn fetch_page(stream: TcpStream, tls: bool, server: &Server<'_>, path: &st
     }
 }
 
-async fn run_command(scripts: &Scripts, program: &str, args: &[String], timeout: Duration) -> Result<()> {
+/// Runs a program, and returns its output together with its success or failure.
+pub(crate) async fn run_command(
+    scripts: &Scripts,
+    program: &str,
+    args: &[String],
+    timeout: Duration,
+) -> Result<(ProcessResult, Result<()>)> {
     let env = scripts.base_environment();
     let path = env.get("PATH").and_then(|path| path.to_str()).unwrap_or_default();
     let found = match program.starts_with('/') {
@@ -188,10 +224,14 @@ async fn run_command(scripts: &Scripts, program: &str, args: &[String], timeout:
         grace: Duration::ZERO,
     };
     let finished = process::run(&invocation, Cancel::never()).await?;
+    let result = command_result(program, &finished, timeout);
+    Ok((finished, result))
+}
 
+fn command_result(program: &str, finished: &ProcessResult, timeout: Duration) -> Result<()> {
     // Prefer a line that reports an error to the advice that may follow it.
     let error = reason::first_error(&finished.output).map(|error| format!("{OUTPUT_SEPARATOR}{error}"));
-    let output = || error.unwrap_or_else(|| reason::reason_suffix(&finished));
+    let output = || error.unwrap_or_else(|| reason::reason_suffix(finished));
     match finished.termination {
         Termination::Exited(0) => Ok(()),
         Termination::Exited(code) => bail!("{program} exited with {code}{}", output()),

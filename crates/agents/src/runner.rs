@@ -1,9 +1,9 @@
 //! Runs one operation on one resource, and dispatches it to the right kind of agent.
 
 use crate::address;
-use crate::balance;
 use crate::cancel::Cancel;
 use crate::check;
+use crate::driver::Driver;
 use crate::exit_watch::{ExitCallback, ExitWatcher};
 use crate::filesystem;
 use crate::queue::OperationQueue;
@@ -16,6 +16,7 @@ use hearth_types::{
 };
 use nix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -29,21 +30,29 @@ pub struct Agents {
     /// The native agent of `VirtualMAC`. Without it, a script of that name runs.
     virtual_macs: Option<Arc<AddressAgent>>,
     exit_watcher: Option<ExitWatcher>,
+    on_wait: check::WaitCallback,
     /// The policy of every configured mount, by mount point.
-    mounts: BTreeMap<String, MountPolicy>,
+    mounts: BTreeMap<PathBuf, MountPolicy>,
 }
 
 impl Agents {
     /// Creates agents that find their scripts through `scripts` and delegate virtual IPs to `addresses`.
     pub fn new(scripts: Scripts, addresses: Arc<dyn AddressOps>) -> Agents {
-        Agents { scripts, addresses, virtual_macs: None, exit_watcher: None, mounts: BTreeMap::new() }
+        Agents {
+            scripts,
+            addresses,
+            virtual_macs: None,
+            exit_watcher: None,
+            on_wait: Box::new(|_, _| {}),
+            mounts: BTreeMap::new(),
+        }
     }
 
     /// Sets the policies for the mounts of `model`. `policies` holds those that differ from the default, by mount point.
     pub fn with_mounts(self, model: &ResourceModel, policies: &BTreeMap<String, MountPolicy>) -> Agents {
         let mounts = model.resources().filter_map(|(_, resource)| match &resource.kind {
             ResourceKind::Filesystem { directory, .. } => {
-                Some((directory.clone(), policies.get(directory).copied().unwrap_or_default()))
+                Some((directory.into(), policies.get(directory).copied().unwrap_or_default()))
             }
             _ => None,
         });
@@ -59,6 +68,11 @@ impl Agents {
     /// service has failed.
     pub fn with_exit_callback(self, on_exit: ExitCallback) -> Agents {
         Agents { exit_watcher: Some(ExitWatcher::new(on_exit)), ..self }
+    }
+
+    /// Calls `on_wait` with the response of a check that keeps failing during its start.
+    pub fn with_wait_callback(self, on_wait: check::WaitCallback) -> Agents {
+        Agents { on_wait, ..self }
     }
 
     /// Takes over the exit watcher of the `previous` agents after a configuration reload. A watch runs until its
@@ -96,7 +110,7 @@ impl Agents {
         let exit_watcher = self
             .exit_watcher
             .as_ref()
-            .filter(|_| balance::backend_for(&request.resource).is_none() && request.resource.virtual_mac().is_none());
+            .filter(|_| !matches!(Driver::for_resource(&request.resource), Driver::Balance(_) | Driver::VirtualMac(_)));
         if let Some(exit_watcher) = exit_watcher {
             exit_watcher.before_operation(request);
         }
@@ -158,35 +172,31 @@ impl Agents {
             script::install_mount_drop_in(&self.scripts, directory.as_ref(), cancel).await;
         }
 
-        if let Some(balance) = balance::backend_for(&request.resource) {
-            return with_timeout(balance.run(request), request, &request.resource.agent, cancel).await;
-        }
-        if let Some((agent, spec)) = self.virtual_macs.clone().zip(request.resource.virtual_mac()) {
-            return address::run_virtual_mac(agent, request.action, spec).await;
-        }
-
-        match (&request.resource.kind, request.resource.class) {
-            (ResourceKind::Address(address), _) => {
+        match Driver::for_resource(&request.resource) {
+            Driver::Balance(balance) => {
+                with_timeout(balance.run(request), request, &request.resource.agent, cancel).await
+            }
+            Driver::Address(address) => {
                 with_timeout(self.addresses.run(request, address), request, &address.ip.to_string(), cancel).await
             }
-            (ResourceKind::Filesystem { device, directory, fstype, options }, _) => {
-                let policy = self.mounts.get(directory).copied();
-                let mount = filesystem::Mount { policy, ..filesystem::Mount::new(device, directory, fstype, options) };
+            Driver::Filesystem(mount) => {
+                let policy = self.mounts.get(&mount.directory).copied();
+                let mount = filesystem::Mount { policy, ..mount };
                 // A mount may have to check the file system or replay its journal.
                 let is_start = request.action == OpAction::Start;
                 let timeout = if is_start { self.scripts.time_limit(request, LONG_LIMIT) } else { request.timeout };
                 filesystem::run(&mount, request.action, timeout, cancel, remark).await
             }
-            (ResourceKind::Script, _) if request.resource.is_check() => {
-                check::run(&self.scripts, request, cancel).await
-            }
-            (ResourceKind::Script, AgentClass::Heartbeat | AgentClass::Lsb) => {
-                script::run(&self.scripts, request, cancel, remark).await
-            }
-            (ResourceKind::Script, AgentClass::Native) => OpOutcome::Failed {
+            Driver::Check => check::run(&self.scripts, request, cancel, &self.on_wait).await,
+            Driver::VirtualMac(spec) => match self.virtual_macs.clone() {
+                Some(agent) => address::run_virtual_mac(agent, request.action, spec).await,
+                None => script::run(&self.scripts, request, cancel, remark).await,
+            },
+            Driver::Script if request.resource.class == AgentClass::Native => OpOutcome::Failed {
                 code: None,
                 message: format!("there is no native agent {}", request.resource.agent),
             },
+            Driver::Script => script::run(&self.scripts, request, cancel, remark).await,
         }
     }
 }

@@ -82,8 +82,12 @@ impl Attributes {
 
     /// Returns the names of a node's transient attributes, which last until the node leaves or is lost.
     pub fn transient_names<'a>(&'a self, node: &NodeName) -> impl Iterator<Item = &'a str> + use<'a> {
-        let transient = AttributeOwner::Transient(node.clone());
-        self.values.range(move |(owner, _)| owner.cmp(&transient)).map(|((_, name), _)| name.as_str())
+        self.names_of(AttributeOwner::Transient(node.clone()))
+    }
+
+    /// Returns the names of the attributes that have this owner.
+    pub fn names_of(&self, owner: AttributeOwner) -> impl Iterator<Item = &str> {
+        self.values.range(move |(other, _)| other.cmp(&owner)).map(|((_, name), _)| name.as_str())
     }
 
     /// Iterates over the owner, name and value of every attribute.

@@ -9,7 +9,7 @@ use hearth_crm::{
 };
 use hearth_display::sanitize;
 use hearth_display::status::format_count;
-use hearth_dryrun::Simulation;
+use hearth_forecast::dry_run::Simulation;
 use hearth_model::Model;
 use hearth_runtime::files::decode_text;
 use std::cell::OnceCell;

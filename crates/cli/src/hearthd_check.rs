@@ -28,9 +28,20 @@ impl Environment for FullyInstalledNode<'_> {
 
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {
         // A script with one of these names would override the haresources keyword.
-        let is_keyword =
-            ["assigned", "check", "name", "needs", "nopreempt", "notify", "prefers", "priority", "probe", "weight"]
-                .contains(&name);
+        let is_keyword = [
+            "assigned",
+            "check",
+            "name",
+            "needs",
+            "nopreempt",
+            "notify",
+            "prefers",
+            "priority",
+            "probe",
+            "ready",
+            "weight",
+        ]
+        .contains(&name);
         (!is_built_in(name) && !is_keyword).then(|| (AgentClass::Heartbeat, name.to_owned()))
     }
 

@@ -458,7 +458,8 @@ impl<'a> ResourceReader<'a> {
         }
 
         let (before, after) = agent.split_once([':', '=']).unwrap_or((agent, ""));
-        let is_keyword = ["check", "name", "needs", "prefers", "notify", "assigned", "probe"].contains(&before)
+        let is_keyword = ["check", "name", "needs", "prefers", "ready", "notify", "assigned", "probe"]
+            .contains(&before)
             || priorities::PRIORITY_KEYWORDS.contains(&before);
         if !after.is_empty() && (NATIVE_AGENTS.contains(&before) || is_keyword || exists(before)) {
             let title = format!("`{before}` must be separated from its arguments by `::`");

@@ -120,7 +120,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
         rules = Rules::new(models.with_devices, crm_digest(text));
     }
 
-    let haresources::GroupExtensions { mut checks, priorities, hooks, mut addressing, .. } = observers;
+    let haresources::GroupExtensions { mut checks, priorities, hooks, readiness_tests, mut addressing, .. } = observers;
     addressing.garp_refresh = file.garp_refresh;
     // Tuning lines apply only to the groups of haresources, because a primitive has its own `op monitor`.
     let mut configured_timeouts = tuning::apply_tunings(
@@ -164,29 +164,42 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     let mut authkeys_report = Report::new(FileKind::Authkeys);
     let keys = authkeys::parse(sources, &mut authkeys_report);
 
-    // An invalid line in haresources or resources.crm defines no resource. A resource name in ha.cf may then be correct
-    // although it is unknown, so it is not reported.
-    if [&haresources_report, &crm_report]
-        .iter()
-        .flat_map(|report| &report.diagnostics)
-        .any(|diagnostic| diagnostic.level == Level::Error)
-    {
-        ha_cf_report.diagnostics.retain(|diagnostic| diagnostic.code != "unknown-resource");
-    }
-
-    let reports = [ha_cf_report, haresources_report, crm_report, authkeys_report];
-    let mut diagnostics: alloc::vec::Vec<Diagnostic> = reports.into_iter().flat_map(Report::finish).collect();
-    secret::mask_diagnostics(sources, &mut diagnostics);
-    diagnostics.sort_by_key(|diagnostic| (diagnostic.file, diagnostic.span.as_ref().map(|span| span.start)));
+    let diagnostics = collect_diagnostics(sources, [ha_cf_report, haresources_report, crm_report, authkeys_report]);
     let failed = diagnostics.iter().any(|diagnostic| diagnostic.level == Level::Error);
 
     let resources = ResourceModel { groups, auto_failback: file.auto_failback, witnesses };
     configured_timeouts.extend(tuning::shared_and_crm_timeouts(&resources, &model.graph, &file.configured_timeouts));
     let cluster = file.cluster;
-    let mut config =
-        Config { cluster, resources, model, source, mounts, configured_timeouts, names, hooks, addressing, keys };
+    let mut config = Config {
+        cluster,
+        resources,
+        model,
+        source,
+        mounts,
+        configured_timeouts,
+        names,
+        hooks,
+        readiness_tests,
+        addressing,
+        keys,
+    };
     interface_names.apply_to(&mut config);
     ParseResult { config: (!failed).then_some(config), diagnostics }
+}
+
+/// Merges the reports of ha.cf, haresources, resources.crm and authkeys.
+fn collect_diagnostics(sources: &Sources, mut reports: [Report; 4]) -> alloc::vec::Vec<Diagnostic> {
+    // An invalid line in haresources or resources.crm defines no resource. A resource name in ha.cf may then be correct
+    // although it is unknown, so it is not reported.
+    let [ha_cf, haresources, crm, _] = &mut reports;
+    if haresources.diagnostics.iter().chain(&crm.diagnostics).any(|diagnostic| diagnostic.level == Level::Error) {
+        ha_cf.diagnostics.retain(|diagnostic| diagnostic.code != "unknown-resource");
+    }
+
+    let mut diagnostics: alloc::vec::Vec<Diagnostic> = reports.into_iter().flat_map(Report::finish).collect();
+    secret::mask_diagnostics(sources, &mut diagnostics);
+    diagnostics.sort_by_key(|diagnostic| (diagnostic.file, diagnostic.span.as_ref().map(|span| span.start)));
+    diagnostics
 }
 
 /// Reports the features in use that need a newer protocol version than `wire_version` allows.

@@ -36,6 +36,8 @@ pub struct Config {
     pub names: BTreeMap<hearth_types::GroupId, String>,
     /// The programs of `notify::`. They are local, and not part of the digest.
     pub hooks: BTreeMap<hearth_types::GroupId, Vec<Hook>>,
+    /// The `ready::` words of each group. They decide nothing, so they are neither recorded nor part of the digest.
+    pub readiness_tests: BTreeMap<hearth_types::GroupId, Vec<String>>,
     /// How clients reach the virtual IPs, and how they learn of a move.
     pub addressing: crate::Addressing,
     /// The keys from authkeys. They are never serialised, because a node's recordings are read by people who must not
@@ -50,6 +52,13 @@ impl Config {
         self.cluster.gate && !self.resources.is_witness(&self.cluster.local)
     }
 
+    /// Returns false if this node is a witness, or if the group's list of nodes excludes it.
+    pub fn may_run_locally(&self, group: &hearth_types::GroupSpec) -> bool {
+        let (local, nodes) = (&self.cluster.local, &group.preferred_nodes);
+        let is_closed = nodes.iter().any(|name| name.is_nobody() && !self.cluster.nodes.contains(name));
+        !self.resources.is_witness(local) && (!is_closed || nodes.contains(local))
+    }
+
     /// Returns the name of a group for messages: its alias (`name::`), or else its id.
     pub fn group_label<'a>(&'a self, group: &'a hearth_types::GroupId) -> &'a str {
         self.names.get(group).map_or(group.as_str(), String::as_str)
@@ -62,7 +71,8 @@ impl Config {
         let checks = self.model.graph.checks().values().flatten().chain(anycast).map(|check| check.attribute.as_str());
         let providers = self.addressing.providers.values().map(|provider| provider.word.as_str());
         let hooks = self.hooks.values().flatten().map(|hook| Cow::Owned(hook.haresources_token()));
-        resources.chain(checks).chain(providers).map(Cow::Borrowed).chain(hooks)
+        let tests = self.readiness_tests.values().flatten().map(String::as_str);
+        resources.chain(checks).chain(tests).chain(providers).map(Cow::Borrowed).chain(hooks)
     }
 }
 

@@ -149,6 +149,10 @@ pub enum FileOperation {
     ListKeys,
     /// Carries out one step of the key rotation with this random id.
     RotateKey(u64, KeyStep),
+    /// Runs the node's readiness tests. Answered by [`FileResult::Readiness`].
+    TestReadiness,
+    /// Asks whether a service of this group is listening on this TCP port. Answered by [`FileResult::OwnsPort`].
+    OwnsPort(String, u16),
 }
 
 /// One step of a key rotation. Each must be complete on all nodes before the next begins (R-WIRE-3).
@@ -197,6 +201,10 @@ pub enum FileResult {
     Running(ConfigFiles),
     /// The node's progress in installing a version.
     Progress(Progress),
+    /// The results for the groups that could move to the node.
+    Readiness(Vec<crate::GroupReadiness>),
+    /// Whether the group is listening on the port.
+    OwnsPort(bool),
     /// The keys of the node.
     Keys {
         /// The key numbers in authkeys.

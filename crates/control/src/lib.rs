@@ -10,12 +10,14 @@ extern crate alloc;
 
 mod balance;
 mod files;
+mod readiness;
 mod reply;
 mod request;
 mod status;
 
 pub use balance::*;
 pub use files::*;
+pub use readiness::{GroupReadiness, ReadinessTest, START_FAILED_PREFIX, TestResult, UNREADY_PREFIX};
 pub use reply::*;
 pub use request::*;
 pub use status::*;

@@ -17,7 +17,7 @@ pub enum Reply {
     },
     /// The input of a dry run.
     State {
-        /// A `hearth_dryrun::State` as JSON. It is internal, and may change between releases.
+        /// A `hearth_forecast::dry_run::InitialState` as JSON. It is internal, and may change between releases.
         json: String,
     },
     /// The command has completed or, without `wait`, has begun.

@@ -43,6 +43,12 @@ pub struct Status {
     /// True if the daemon has just restarted, and cannot tell yet whether another node has taken over its groups.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub may_be_replaced: bool,
+    /// The last sentence of `summary`, if that reports the latest failover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_failover: Option<String>,
+    /// The interfaces of this node's heartbeat paths that have no link.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unplugged: Vec<String>,
     /// The current epoch and its origin.
     pub epoch: Option<EpochStatus>,
     /// The log index of the last entry that was applied to the cluster state.

@@ -317,6 +317,15 @@ pub enum Input {
         /// The result of the node check. An error holds the reason for the failure.
         result: Result<(), String>,
     },
+    /// The groups whose readiness tests are failing on this node, each with the reason.
+    Readiness(std::collections::BTreeMap<hearth_types::GroupId, String>),
+    /// The start of a `check::` is waiting for its service, or has ended.
+    StartWaiting {
+        /// The check.
+        resource: hearth_types::ResourceId,
+        /// The latest response, or `None` if the start has ended.
+        reason: Option<String>,
+    },
     /// A call of [`Output::Notify`] has failed.
     HookFailed {
         /// The path of the hook program.

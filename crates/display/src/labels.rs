@@ -130,12 +130,17 @@ pub fn failure_text(failure: &FailureView) -> String {
 
 /// Returns a label such as `online` or `drained`.
 pub fn node_label(status: &Status, node: &NodeView) -> StateLabel {
+    let lacks_link =
+        !node.unservable.is_empty() || (node.local && node.links.iter().any(|link| is_unplugged(status, &link.name)));
+    let is_ready = node.missing_agents.is_empty() && status.is_node_ready(&node.name);
     let (tone, text) = match node.state {
         _ if node.unclean => (Tone::Bad, "unclean, may still be running resources"),
         NodeState::Leaving if !node.shut_down => (Tone::Warn, "shutting down"),
         _ if node.cannot_write => (Tone::Bad, "cannot write its state"),
         _ if node.online && node.quarantined => (Tone::Warn, "in quarantine"),
         _ if node.online && node.standby => (Tone::Warn, "drained"),
+        _ if node.online && lacks_link => (Tone::Bad, "online, a cable has no link"),
+        _ if node.online && !is_ready => (Tone::Warn, "online, not ready"),
         _ if node.online => (Tone::Good, "online"),
         NodeState::Init | NodeState::Up | NodeState::Active => (Tone::Warn, "not a member"),
         _ if node.shut_down => (Tone::Dim, "shut down"),
@@ -151,8 +156,23 @@ pub fn node_label(status: &Status, node: &NodeView) -> StateLabel {
     (tone, format!("{text}, in maintenance"))
 }
 
+/// Returns true if the heartbeat path with this name has no link on the local node. A direct cable has none while the peer is
+/// off, which does not count.
+pub fn is_unplugged(status: &Status, path: &str) -> bool {
+    status.unplugged.iter().any(|interface| path.split(' ').next() == Some(interface))
+        && (!status.quorum
+            || status.nodes.iter().any(|node| if node.local { !node.unservable.is_empty() } else { node.online }))
+}
+
 /// Returns the state of a heartbeat path to a node, such as `up, 0.2 ms`.
-pub fn link_label(node: &NodeView, link: &LinkView) -> StateLabel {
+pub fn link_label(status: &Status, node: &NodeView, link: &LinkView) -> StateLabel {
+    if is_unplugged(status, &link.name) {
+        return if node.local {
+            (Tone::Bad, "no link".into())
+        } else {
+            (Tone::Dim, format!("no link on {}", status.local))
+        };
+    }
     let is_up = link.state == LinkState::Up;
     let mut text = if is_up { "up" } else { "down" }.to_owned();
     if let Some(round_trip_us) = link.rtt_us.filter(|_| is_up) {

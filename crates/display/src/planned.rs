@@ -2,6 +2,7 @@
 //!
 //! A state counts as planned only if a command explains it and no fault does.
 
+use crate::labels::group_members;
 use hearth_control::{GroupHealth, GroupView, Health, LinkState, NodeState, NodeView, RunState, Status};
 
 /// The period before an outage, in milliseconds, in which a fault counts as a possible cause of the outage.
@@ -33,6 +34,9 @@ pub fn is_planned_downtime(status: &Status, group: &GroupView) -> bool {
 pub fn is_planned_degradation(status: &Status) -> bool {
     let has_command = !status.maintenance.is_empty()
         || status.nodes.iter().any(|node| node.standby || node.shut_down)
+        || status.groups.iter().any(|group| {
+            group.state == RunState::Started && group_members(status, group).any(|member| member.disabled)
+        })
         || status
             .groups
             .iter()
@@ -52,7 +56,10 @@ fn is_node_faulty(status: &Status, node: &NodeView) -> bool {
     // If all peers are shut down, a dead heartbeat path is expected, because a direct cable has no link then.
     let is_alone = status.nodes.iter().all(|other| other.local || other.shut_down);
     let has_dead_path = node.links.iter().any(|link| link.state != LinkState::Up);
-    node.quarantined || is_node_impaired(node) || (!is_alone && has_dead_path)
+    node.quarantined
+        || (!node.standby && !status.is_node_ready(&node.name))
+        || is_node_impaired(node)
+        || (!is_alone && has_dead_path)
 }
 
 /// Returns true if a node that is in service cannot run some resource, or has lost a ping node.

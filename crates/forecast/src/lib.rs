@@ -1,4 +1,4 @@
-//! Predicts what the loss of each node would do to each group.
+//! Predicts what the loss of each node would do to each group. [`dry_run`] predicts the agent calls that a change would cause.
 //!
 //! The crate has no rules of its own. It passes the evidence that a power loss would produce to the takeover decision,
 //! and applies the resulting entries to a copy of the cluster state. It then asks the planner where the groups would
@@ -10,6 +10,8 @@
 extern crate alloc;
 
 mod change;
+mod choice;
+pub mod dry_run;
 mod preview;
 mod readiness;
 mod risk;
@@ -25,13 +27,13 @@ use hearth_cib::ClusterState;
 use hearth_config::ClusterConfig;
 use hearth_control::LossView;
 use hearth_scheduler::reason::render_condition;
-use hearth_scheduler::{Destination, DestinationBlocker, LiveView, confined_groups, destinations};
+use hearth_scheduler::{Destination, DestinationBlocker, LiveView, destinations};
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
 pub use change::groups_stranded_by;
 pub use preview::HealthyPreview;
 pub use readiness::{
-    CANNOT_FENCE_ATTRIBUTE, CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, Watchdog, cannot_fence_value,
+    CANNOT_FENCE_ATTRIBUTE, CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, Watchdog, cannot_fence_value, readiness_risk,
 };
 pub use risk::Risk;
 pub use summary::protection_summary;
@@ -52,6 +54,8 @@ pub struct ForecastInputs<'a> {
     pub watchdogs: &'a BTreeMap<NodeName, Watchdog>,
     /// True if the peer's own ha.cf has the fence devices for this node, which `settings` omits.
     pub peer_has_own_devices: bool,
+    /// True if a node loses only its daemon and still answers on the network, and false if it loses power.
+    pub is_host_up: bool,
 }
 
 /// The effect of the loss of one node on one group.
@@ -95,7 +99,7 @@ impl Forecast {
     }
 }
 
-/// Returns the groups of a node that could not be moved away because the other nodes have obstacles, each with a
+/// Returns the groups of a node that could not be moved away because the other nodes have obstacles or failing tests, each with a
 /// description of the obstacle. Unlike the loss of a node, a planned move needs no fencing and does not reduce the
 /// number of voters.
 pub fn groups_stranded_without<'a>(
@@ -109,6 +113,10 @@ pub fn groups_stranded_without<'a>(
 
     let stranded = |(group, destination): (&'a GroupSpec, Destination)| {
         let is_owner = state.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *node);
+        let successor = destination.node.as_ref().filter(|_| is_owner);
+        if let Some(risk @ Risk::Unready { .. }) = successor.and_then(|other| readiness_risk(state, group, other)) {
+            return Some((group, risk.reason(node)));
+        }
         match destination.blocker.filter(|_| is_owner && !group.is_instance() && destination.members == 0)? {
             DestinationBlocker::Obstacle(other, text) => Some((group, format!("{other} {text}"))),
             _ => None,
@@ -195,7 +203,7 @@ impl LossOutcome<'_> {
     /// Returns the risk of the group with this index. `depth` bounds the chain of predecessors, because orders may form
     /// a cycle.
     fn risk(&mut self, index: usize, depth: usize) -> Option<Risk> {
-        let ForecastInputs { cluster_state: state, view, .. } = *self.inputs;
+        let state = self.inputs.cluster_state;
         let (group, Destination { node, members, blocker }) = (&state.model.groups[index], &self.destinations[index]);
         let is_whole = *members >= state.included_members(group).len();
         match blocker {
@@ -208,11 +216,15 @@ impl LossOutcome<'_> {
                     return Some(risk);
                 }
             }
-            None if is_whole => return node.as_ref().and_then(|node| self.ping_risk(node)),
+            None if is_whole => {
+                return node
+                    .as_ref()
+                    .and_then(|node| self.ping_risk(node).or_else(|| readiness_risk(state, group, node)));
+            }
             _ => {}
         }
 
-        let confined = self.confined_groups.get_or_insert_with(|| confined_groups(state, view, self.lost));
+        let confined = self.confined_groups.get_or_insert_with(|| self.inputs.groups_confined_to(self.lost));
         Some(match blocker {
             _ if !is_whole && confined.contains(&group.id) => Risk::Confined,
             Some(DestinationBlocker::Unscored(_) | DestinationBlocker::Constraints)

@@ -7,16 +7,27 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{AttributeChange, AttributeOwner, ClusterState, Entry, MAX_VOTERS, MemberState, ResourceState, Voter};
-use hearth_config::Config;
+use hearth_config::{ClusterConfig, Config};
+use hearth_model::CompiledModel;
 use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
 use hearth_scheduler::score::UnitExplanation;
 use hearth_scheduler::{Destination, LiveView, destinations, explain_scores};
-use hearth_types::{EpochName, GroupId, NEWEST_WIRE_VERSION, NodeIdentity, NodeName};
+use hearth_types::{EpochName, GroupId, GroupSpec, NEWEST_WIRE_VERSION, NodeIdentity, NodeName, ResourceModel};
+
+/// Returns the state of a fictitious cluster that no node has joined yet.
+pub(crate) fn new_cluster_state(nodes: &[NodeName], voters: Vec<Voter>, model: ResourceModel) -> ClusterState {
+    let founder = nodes.first().cloned().unwrap_or_else(|| NodeName::new("nobody"));
+    let mut state = ClusterState::new(EpochName { number: 1, founder, nonce: 0 }, voters);
+    state.wire_version = NEWEST_WIRE_VERSION;
+    try_apply(&mut state, &Entry::Configure { model, digest: 0, nodes: nodes.to_vec() });
+    state
+}
 
 /// A cluster whose nodes reach every ping node, pass every check, and report a promotion score for every instance.
 #[derive(Clone)]
 pub struct HealthyPreview<'a> {
-    config: &'a Config,
+    settings: &'a ClusterConfig,
+    resources: &'a ResourceModel,
     cluster_state: ClusterState,
     view: LiveView,
     /// The attributes that each node sets when it joins.
@@ -24,33 +35,46 @@ pub struct HealthyPreview<'a> {
 }
 
 impl<'a> HealthyPreview<'a> {
-    /// Returns the cluster before any node has joined. `attributes` are those that its agents are assumed to set.
-    pub fn offline(config: &'a Config, mut attributes: BTreeMap<String, String>) -> HealthyPreview<'a> {
-        let nodes = &config.cluster.nodes;
-        let voter = |name: &NodeName| Voter { name: name.clone(), identity: NodeIdentity(1) };
-        let epoch = EpochName { number: 1, founder: config.cluster.local.clone(), nonce: 0 };
-        let mut state = ClusterState::new(epoch, nodes.iter().take(MAX_VOTERS).map(voter).collect());
-        state.wire_version = NEWEST_WIRE_VERSION;
-        try_apply(&mut state, &Entry::Configure { model: config.resources.clone(), digest: 0, nodes: nodes.clone() });
+    /// Returns the cluster before any node has joined.
+    pub fn offline(config: &'a Config) -> HealthyPreview<'a> {
+        HealthyPreview::new(&config.cluster, &config.resources, config.model.clone())
+    }
 
-        let checks = config.model.graph.checks().values().flatten().map(|check| check.attribute.clone());
-        attributes
-            .extend(checks.chain([FAILBACK_ATTRIBUTE.into()]).map(|name| (name, NodeCheck::attribute_value(Ok(())))));
-        let roles = config.resources.resources().filter(|(_, spec)| spec.is_promoted_role());
+    pub(crate) fn new(
+        settings: &'a ClusterConfig,
+        resources: &'a ResourceModel,
+        model: CompiledModel,
+    ) -> HealthyPreview<'a> {
+        let nodes = &settings.nodes;
+        let voter = |name: &NodeName| Voter { name: name.clone(), identity: NodeIdentity(1) };
+        let state = new_cluster_state(nodes, nodes.iter().take(MAX_VOTERS).map(voter).collect(), resources.clone());
+
+        let checks = model.graph.checks().values().flatten().map(|check| check.attribute.clone());
+        let mut attributes: BTreeMap<String, String> =
+            checks.chain([FAILBACK_ATTRIBUTE.into()]).map(|name| (name, NodeCheck::attribute_value(Ok(())))).collect();
+        let roles = resources.resources().filter(|(_, spec)| spec.is_promoted_role());
         attributes.extend(roles.map(|(_, spec)| (format!("master-{}", spec.primitive()), "1".into())));
 
         HealthyPreview {
-            config,
+            settings,
+            resources,
             cluster_state: state,
-            view: LiveView { model: config.model.clone(), ..LiveView::default() },
+            view: LiveView { model, ..LiveView::default() },
             attributes,
         }
+    }
+
+    /// Assumes that the agents set these attributes on the nodes that join from now on.
+    #[must_use]
+    pub fn assuming(mut self, attributes: BTreeMap<String, String>) -> HealthyPreview<'a> {
+        self.attributes = attributes.into_iter().chain(self.attributes).collect();
+        self
     }
 
     /// Adds nodes as online members. No group moves until [`HealthyPreview::settled`] is called.
     #[must_use]
     pub fn with_nodes<'n>(mut self, nodes: impl IntoIterator<Item = &'n NodeName>) -> HealthyPreview<'a> {
-        let settings = &self.config.cluster;
+        let settings = self.settings;
         for node in nodes {
             let Some(info) = self.cluster_state.nodes.get_mut(node) else { continue };
             let targets = settings.ping_targets.iter().filter(|target| target.is_usable()).count() as u16;
@@ -96,7 +120,7 @@ impl<'a> HealthyPreview<'a> {
     }
 
     fn apply_destinations(&mut self, destinations: &[Destination]) {
-        let (state, model) = (&mut self.cluster_state, self.config.resources.groups.iter());
+        let (state, model) = (&mut self.cluster_state, self.resources.groups.iter());
         (state.assignments, state.group_limits) = Default::default();
         (state.may_be_active, state.states) = Default::default();
 
@@ -120,6 +144,11 @@ impl<'a> HealthyPreview<'a> {
         self.cluster_state.assignments.get(group).map(|assignment| &assignment.node)
     }
 
+    /// Returns the number of a group's members that are running.
+    pub(crate) fn running_members(&self, group: &GroupSpec) -> usize {
+        self.node_of(&group.id).map_or(0, |_| self.cluster_state.included_members(group).len())
+    }
+
     /// Returns the node scores of each top-level resource of resources.crm.
     pub fn scores(&self) -> Vec<UnitExplanation> {
         explain_scores(&self.cluster_state, &self.view)
@@ -127,16 +156,32 @@ impl<'a> HealthyPreview<'a> {
 
     /// Returns the forecast. A configured watchdog is assumed to be an armed hardware watchdog.
     pub fn forecast(&self) -> Forecast {
-        let settings = &self.config.cluster;
+        self.forecast_fault(false)
+    }
+
+    /// Returns the forecast for the time before a watchdog, or the fencing by a majority, has proven that the node is off. With
+    /// `is_host_up`, only the node's daemon has failed.
+    pub fn forecast_before_proof(&self, is_host_up: bool) -> Forecast {
+        let (mut settings, mut preview) = (ClusterConfig { watchdog: None, ..self.settings.clone() }, self.clone());
+        if settings.nodes.len() > 2 && core::mem::take(&mut settings.fencing).is_configured() {
+            (settings.permits.unfenced, settings.permits.without_majority) = (false, false);
+        }
+        preview.cluster_state.nodes.values_mut().for_each(|node| node.watchdog_ms = None);
+        HealthyPreview { settings: &settings, ..preview }.forecast_fault(is_host_up)
+    }
+
+    fn forecast_fault(&self, is_host_up: bool) -> Forecast {
+        let settings = self.settings;
         let armed = settings.nodes.iter().filter(|_| settings.watchdog.is_some());
         let watchdogs = armed.map(|node| (node.clone(), Watchdog::Hardware)).collect();
         let (cluster_state, view, peer_has_own_devices) =
             (&self.cluster_state, &self.view, settings.fencing.covers_only_peer);
-        ForecastInputs { settings, cluster_state, view, watchdogs: &watchdogs, peer_has_own_devices }.forecast()
+        ForecastInputs { settings, cluster_state, view, watchdogs: &watchdogs, peer_has_own_devices, is_host_up }
+            .forecast()
     }
 
     /// Returns the line that `hearth status` would show for this forecast.
-    pub fn protection_summary(&self, forecast: &Forecast) -> String {
-        crate::protection_summary(self.config, Some((&self.cluster_state, forecast)))
+    pub fn protection_summary(&self, config: &Config, forecast: &Forecast) -> String {
+        crate::protection_summary(config, Some((&self.cluster_state, forecast)))
     }
 }

@@ -3,11 +3,13 @@
 //! Each node publishes these faults as attributes, so that every node computes the same forecast. Their names and values are a
 //! stored format.
 
+use crate::Risk;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{ClusterState, MAX_ATTRIBUTE_BYTES};
-use hearth_types::NodeName;
+use hearth_control::{START_FAILED_PREFIX, UNREADY_PREFIX};
+use hearth_types::{GroupSpec, NodeName};
 
 /// The attribute of a node whose fence devices fail. Its value is the affected nodes or `*`, a colon, and one failing device.
 pub const CANNOT_FENCE_ATTRIBUTE: &str = "cannot-fence";
@@ -36,4 +38,18 @@ pub fn cannot_fence_value(targets: &[&NodeName], device: &str) -> String {
 pub(crate) fn failing_device<'a>(state: &'a ClusterState, fencer: &NodeName, target: &NodeName) -> Option<&'a str> {
     let (targets, device) = state.attribute(fencer, CANNOT_FENCE_ATTRIBUTE)?.split_once(": ")?;
     targets.split(' ').any(|name| name == "*" || name == target.as_str()).then_some(device)
+}
+
+/// Returns why a group would probably not start on a node, although the planner would try.
+pub fn readiness_risk(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> Option<Risk> {
+    if state.attributes.is_empty() {
+        return None;
+    }
+    if let Some(reason) = state.attribute(node, &format!("{UNREADY_PREFIX}{}", group.id)) {
+        return Some(Risk::Unready { node: node.clone(), reason: reason.into() });
+    }
+    state.overrides.enabled_members(group).iter().find_map(|member| {
+        let reason = state.attribute(node, &format!("{START_FAILED_PREFIX}{}", member.id))?;
+        Some(Risk::LastStartFailed { node: node.clone(), resource: member.id.clone(), reason: reason.into() })
+    })
 }

@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::ClusterState;
-use hearth_types::{GroupSpec, NodeName, OpAction, ResourceKind, ResourceSpec};
+use hearth_types::{GroupSpec, NodeName, OpAction, ResourceId, ResourceKind, ResourceSpec};
 
 /// Why a group would be down or impaired after the loss of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +19,8 @@ pub enum Risk {
     NoProof,
     /// No heartbeat path reveals the lost node's address, so its file systems wait.
     UnknownAddress,
+    /// The lost node still answers on the network, so it may still be running the group.
+    HostAnswers,
     /// The configuration gives a node no device for fencing the lost one.
     NoFenceDevice { node: NodeName },
     /// The agent chooses the next primary only after the failure.
@@ -35,6 +37,10 @@ pub enum Risk {
     NoDiskLock { node: NodeName },
     /// A node has an obstacle. The text is phrased to follow the node's name.
     StandbyObstacle { node: NodeName, text: String },
+    /// A readiness test is failing on a node.
+    Unready { node: NodeName, reason: String },
+    /// The last start of a resource on a node has failed. The failure has expired, so the node would try again.
+    LastStartFailed { node: NodeName, resource: ResourceId, reason: String },
     /// The agent on a node has not reported a promotion score that allows a promotion.
     Unscored { node: NodeName },
     /// The constraints would allow another node if it were healthy.
@@ -69,6 +75,7 @@ impl Risk {
             Risk::UnknownAddress => {
                 "no heartbeat path uses a network, so nothing can test whether the node is off".into()
             }
+            Risk::HostAnswers => format!("{lost} would still answer on the network"),
             Risk::NoFenceDevice { node } => format!("{node} has no fence device for {lost}"),
             Risk::AgentElects => "Hearth cannot tell whether the agent will then elect a new primary".into(),
             Risk::FenceDeviceFails { node, device } => format!("the fence device {device} does not work on {node}"),
@@ -77,6 +84,11 @@ impl Risk {
             Risk::FewPings { node, reached, total } => format!("{node} reaches only {reached} of {total} ping nodes"),
             Risk::NoDiskLock { node } => format!("{node} cannot use the tiebreaker disk"),
             Risk::StandbyObstacle { node, text } => format!("{node} {text}"),
+            Risk::Unready { node, reason } => format!("{node} is not ready ({reason})"),
+            Risk::LastStartFailed { node, resource, reason } => {
+                let reason = if reason.is_empty() { String::new() } else { format!(" ({reason})") };
+                format!("the last start of {resource} on {node} failed{reason}")
+            }
             Risk::Unscored { node } => format!("the agent on {node} reports no promotion score of 0 or more"),
             Risk::Constraints => "resources.crm allows it on no other node at the moment".into(),
             Risk::Unmanaged => "it is unmanaged or in maintenance".into(),
@@ -87,7 +99,12 @@ impl Risk {
     pub(crate) fn remedy(&self, state: &ClusterState, group: &GroupSpec, lost: &NodeName) -> Option<String> {
         let is_file_system = |spec: &ResourceSpec| matches!(spec.kind, ResourceKind::Filesystem { .. });
         Some(match self {
-            Risk::SingleNode | Risk::Confined | Risk::Manual | Risk::AgentElects | Risk::Unmanaged => return None,
+            Risk::SingleNode
+            | Risk::Confined
+            | Risk::Manual
+            | Risk::AgentElects
+            | Risk::HostAnswers
+            | Risk::Unmanaged => return None,
             Risk::NoProof if group.resources.iter().any(is_file_system) => {
                 "Configure a fence device or a hardware watchdog.".into()
             }
@@ -102,6 +119,8 @@ impl Risk {
             Risk::FewPings { node, .. } => format!("Check the network of {node} and the `ping` lines of ha.cf."),
             Risk::NoDiskLock { node } => format!("`hearth status` on {node} shows the error."),
             Risk::StandbyObstacle { node, .. } => return standby_remedy(state, group, node),
+            Risk::Unready { .. } => "Fix the cause; `hearth drill --dry-run` repeats the tests.".into(),
+            Risk::LastStartFailed { resource, .. } => format!("Fix the cause, then run `hearth clear {resource}`."),
             Risk::Unscored { node } => format!("Check the replication to {node}."),
             Risk::Constraints => format!("`hearth why {}` shows why each node is excluded.", group.id),
         })

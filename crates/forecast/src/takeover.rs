@@ -1,4 +1,4 @@
-//! The cluster state that the surviving nodes would agree on after a node has lost power.
+//! The cluster state that the surviving nodes would agree on after a node has lost its power or its daemon.
 
 use crate::readiness::{CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, Watchdog, failing_device};
 use crate::{ForecastInputs, Risk};
@@ -7,7 +7,7 @@ use hearth_cib::{ClusterState, Entry, Voter};
 use hearth_config::{ClusterConfig, HeartbeatPath, tolerates_split};
 use hearth_fencer::{
     BlockedResources, ClusterSize, DiskLock, HostProbe, LocalFault, PeerEvidence, PingResult, TakeoverDecision,
-    TakeoverPolicy, TakeoverSituation, decide_takeover,
+    TakeoverPolicy, TakeoverSituation, WaitReason, decide_takeover,
 };
 use hearth_types::{NEWEST_WIRE_VERSION, NodeName, Timestamp};
 
@@ -103,6 +103,9 @@ impl ForecastInputs<'_> {
             evidence.is_fenced = true;
             decision = decide_takeover(policy, TakeoverSituation::Survivor, &evidence, AFTER_TIMEOUTS);
         }
+        if let TakeoverDecision::Wait { reason: WaitReason::HostAnswers, .. } = decision {
+            return blocked(Risk::HostAnswers);
+        }
         // Any other reason to wait is also an obstacle on the peer, and the planner reports that obstacle first.
         let TakeoverDecision::Permit { kind, blocked_resources, .. } = decision else { return blocked(Risk::Manual) };
 
@@ -116,6 +119,9 @@ impl ForecastInputs<'_> {
         );
 
         let blocking_risk = match blocked_resources {
+            Some(BlockedResources::UntilHostIsSilent) if evidence.host_probe != HostProbe::NoAddress => {
+                Risk::HostAnswers
+            }
             Some(BlockedResources::UntilHostIsSilent) => Risk::UnknownAddress,
             _ => self.unproven_off_risk(lost),
         };
@@ -137,14 +143,18 @@ impl ForecastInputs<'_> {
                 PingResult::Minority
             },
             disk_lock: self.cluster_state.attribute(peer, CANNOT_LOCK_ATTRIBUTE).is_none().then_some(lock),
-            ..self.evidence_after_power_loss(ClusterSize::Pair)
+            ..self.evidence_after_loss(ClusterSize::Pair)
         }
     }
 
-    fn evidence_after_power_loss(&self, size: ClusterSize) -> PeerEvidence {
+    fn evidence_after_loss(&self, size: ClusterSize) -> PeerEvidence {
         let mut paths = self.settings.heartbeat_paths.iter();
         let has_network = paths.any(|path| !matches!(path, HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. }));
-        let host_probe = if has_network { HostProbe::Silent } else { HostProbe::NoAddress };
+        let host_probe = match (has_network, self.is_host_up) {
+            (false, _) => HostProbe::NoAddress,
+            (true, false) => HostProbe::Silent,
+            (true, true) => HostProbe::Answering { until: AFTER_TIMEOUTS },
+        };
         PeerEvidence { host_probe, ..PeerEvidence::after_silence(size) }
     }
 
@@ -152,12 +162,7 @@ impl ForecastInputs<'_> {
     /// `None` if it would get no permit.
     fn permit_entry(&self, side: ClusterSize, lost: &NodeName) -> Option<Entry> {
         let policy = takeover_policy(self.settings, Some(self.cluster_state));
-        match decide_takeover(
-            policy,
-            TakeoverSituation::Survivor,
-            &self.evidence_after_power_loss(side),
-            AFTER_TIMEOUTS,
-        ) {
+        match decide_takeover(policy, TakeoverSituation::Survivor, &self.evidence_after_loss(side), AFTER_TIMEOUTS) {
             TakeoverDecision::Permit { kind, blocked_resources, .. } => {
                 Some(Entry::Forced { node: lost.clone(), permit: kind, node_silent: blocked_resources.is_none() })
             }
@@ -203,13 +208,12 @@ impl ForecastInputs<'_> {
         try_apply(&mut after, &Entry::Lost { node: node.clone(), generation });
         try_apply(&mut after, &Entry::LeaseExpired { node: node.clone(), generation, addresses });
         try_apply(&mut after, &Entry::WatchdogReset { node, generation });
-        if let Some(entry) = self.permit_entry(ClusterSize::Majority, lost) {
-            try_apply(&mut after, &entry);
-        }
+        let permit = self.permit_entry(ClusterSize::Majority, lost).inspect(|entry| try_apply(&mut after, entry));
+        let host_risk = (permit.is_some() && self.is_host_up).then_some(Risk::HostAnswers);
 
         TakeoverOutcome::Continues {
             after: Some(Box::new(after)),
-            blocking_risk: fencing_risk.unwrap_or_else(|| self.unproven_off_risk(lost)),
+            blocking_risk: fencing_risk.or(host_risk).unwrap_or_else(|| self.unproven_off_risk(lost)),
         }
     }
 

@@ -31,6 +31,23 @@ pub fn built_in_attribute<'a>(node: &'a str, name: &str) -> Option<&'a str> {
     }
 }
 
+impl crate::Model {
+    /// Returns true if a rule uses an attribute that only an agent can set, because no `node` line does.
+    pub fn needs_reported_attribute(&self, rule: &Rule) -> bool {
+        let is_reported = |name: &str| {
+            let mut configured = self.nodes.iter().flat_map(|node| &node.attributes);
+            (!name.starts_with('#') || name.starts_with("#health")) && !configured.any(|(key, _)| key == name)
+        };
+        let tests_reported = |test: &RuleExpression| match test {
+            RuleExpression::Defined(attribute, _) | RuleExpression::Compare { attribute, .. } => is_reported(attribute),
+            RuleExpression::Rule(inner) => self.needs_reported_attribute(inner),
+            RuleExpression::Date(_) => false,
+        };
+        matches!(&rule.score, crate::RuleScore::Attribute(name) if is_reported(name))
+            || rule.tests.iter().any(tests_reported)
+    }
+}
+
 impl Rule {
     /// Returns true if the rule holds for a node with these attributes. An unresolved date expression never holds.
     pub fn holds<'a>(&self, attribute: &impl Fn(&str) -> Option<&'a str>) -> bool {

@@ -278,7 +278,7 @@ pub struct MetaAttributes {
     pub unique: Option<bool>,
     /// Attributes that only the agent interprets; it receives them as `OCF_RESKEY_CRM_meta_NAME`.
     pub custom: NameValuePairs,
-    /// `hearth-needs`, `hearth-prefers`, `hearth-notify`, `hearth-assigned` and `hearth-probe`, each as a token in
+    /// `hearth-needs`, `hearth-prefers`, `hearth-ready`, `hearth-notify`, `hearth-assigned` and `hearth-probe`, each as a token in
     /// haresources syntax.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub extensions: Vec<String>,

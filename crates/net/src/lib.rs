@@ -39,7 +39,7 @@ pub use interface_cache::InterfaceCache;
 pub use link::{Address, Link, NetworkSnapshot, PlacementError};
 pub use marker::{MAX_UNMARKED_LIFETIME, looks_like_virtual_ip};
 pub use packet::checksum;
-pub use probe::{AddressProber, ECHO_RESPONDER, ProbeEvent, ProbeTarget};
+pub use probe::{AddressProber, ECHO_RESPONDER, ProbeEvent, ProbeTarget, is_neighbour_answering};
 pub use relay::Relay;
 pub use rules::saved::{FULLNAT_PREFIX, remove_saved_tables};
 pub use rules::{GateError, PortGuard, TrafficBlock, encode_identifier, octets};

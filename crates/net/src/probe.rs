@@ -4,7 +4,10 @@
 //! also probed by ICMP echo. Neighbours are probed with ordinary requests from a local address.
 
 mod interfaces;
+mod once;
 mod responders;
+
+pub use once::is_neighbour_answering;
 
 use super::carrier::Carrier;
 use super::icmp::Pinger;

@@ -81,6 +81,7 @@ pub(crate) fn mask_program_output(input: &mut Input) {
         }
         Input::FenceFinished { result: Ok(text) | Err(text), .. }
         | Input::AlertFinished { result: Ok(text) | Err(text), .. }
+        | Input::StartWaiting { reason: Some(text), .. }
         | Input::CheckResult { result: Err(text), .. }
         | Input::Address(AddressReport::Anycast { reason: Some(text), .. }) => mask(text),
         Input::Address(AddressReport::Provider { state, .. }) => match state {

@@ -44,7 +44,6 @@ pub use provider::{ProviderStatus, is_provider_overdue, provider_attribute};
 pub use steps::destination::{Destination, DestinationBlocker, destinations};
 pub use steps::roles::retained_promotions;
 pub use targets::Demand;
-pub use targets::confined::confined_groups;
 pub use targets::facts::promotion_score;
 
 /// The planner's inputs that are not in the cluster state, such as the nodes that the DC currently sees alive.

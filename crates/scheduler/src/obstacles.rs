@@ -35,6 +35,12 @@ impl Obstacle {
         self.eviction == Some(Cause::Witness)
     }
 
+    /// Returns true for a fault that drives a group away, as opposed to a command or a passing state.
+    pub(crate) fn is_fault(&self) -> bool {
+        self.is_node_loss
+            || matches!(self.eviction, Some(Cause::Carrier | Cause::StartFailed | Cause::MonitorFailed | Cause::Wished))
+    }
+
     fn with_remedy(self) -> Obstacle {
         Obstacle { includes_remedy: true, ..self }
     }

@@ -1,6 +1,5 @@
 //! Computes the target node of each group of resources.crm, and how many of its members should run there.
 
-pub(crate) mod confined;
 mod demand;
 pub(crate) mod facts;
 mod failures;

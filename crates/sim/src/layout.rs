@@ -401,6 +401,7 @@ impl Layout {
             source: Default::default(),
             mounts: Default::default(),
             configured_timeouts: Default::default(),
+            readiness_tests: Default::default(),
             names: Default::default(),
             hooks: Default::default(),
             addressing: Default::default(),

@@ -22,6 +22,7 @@ mod name;
 pub mod node;
 pub mod op;
 pub mod output;
+mod readiness;
 pub mod resource;
 pub mod spelling;
 pub mod table;
@@ -39,6 +40,7 @@ pub use instance::Instance;
 pub use instance::arguments::{CloneOptions, NotifyList, meta_variable};
 pub use node::{LinkId, NodeIdentity, NodeName};
 pub use op::{OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpResult};
+pub use readiness::{Readiness, ReadinessError};
 pub use resource::mount::MountPolicy;
 pub use resource::{
     AgentClass, AutoFailback, GroupId, GroupSpec, OnStopFail, OpTimeouts, ResourceId, ResourceKind, ResourceModel,

@@ -57,6 +57,7 @@ mod poison_pill;
 mod power;
 mod promoted;
 mod providers;
+mod readiness;
 mod real;
 mod recording;
 mod reload;

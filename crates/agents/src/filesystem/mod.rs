@@ -13,11 +13,13 @@ mod holders;
 mod mount;
 mod namespaces;
 mod prepare;
+mod readiness;
 mod records;
 mod source;
 mod table;
 mod umount;
 
+pub(crate) use readiness::test_mount;
 pub use records::set_run_dir;
 
 use crate::cancel::Cancel;

@@ -49,16 +49,22 @@ fn drop_cache(disk: &Path) {
 }
 
 fn make_mount_point(mount: &Mount) -> Result<()> {
+    if has_mount_point(mount)? {
+        return Ok(());
+    }
+    create_mount_point(mount).with_context(|| format!("cannot create mount point {}", mount.directory.display()))
+}
+
+/// Returns true if the mount point exists, and fails if it is unusable.
+pub(super) fn has_mount_point(mount: &Mount) -> Result<bool> {
     let directory = mount.directory.display();
     // Avoid `fs::metadata`, which would trigger a systemd automount.
     match nix::sys::stat::stat(&mount.directory) {
-        Ok(stat) if SFlag::from_bits_truncate(stat.st_mode) & SFlag::S_IFMT == SFlag::S_IFDIR => Ok(()),
+        Ok(stat) if SFlag::from_bits_truncate(stat.st_mode) & SFlag::S_IFMT == SFlag::S_IFDIR => Ok(true),
         // A file can be bound over a file.
-        Ok(_) if mount.is_bind_mount() => Ok(()),
+        Ok(_) if mount.is_bind_mount() => Ok(true),
         Ok(_) => bail!("mount point {directory} is not a directory"),
-        Err(Errno::ENOENT) => {
-            create_mount_point(mount).with_context(|| format!("cannot create mount point {directory}"))
-        }
+        Err(Errno::ENOENT) => Ok(false),
         Err(errno) => bail!("mount point {directory}: {}", errno.desc()),
     }
 }
@@ -73,7 +79,7 @@ fn create_mount_point(mount: &Mount) -> io::Result<()> {
 }
 
 /// Fails if something is mounted below the mount point. The new mount would hide it, and it could no longer be unmounted.
-fn reject_hidden_submounts(mount: &Mount) -> Result<()> {
+pub(super) fn reject_hidden_submounts(mount: &Mount) -> Result<()> {
     let entries = table::read()?;
     let directory = super::resolve_mount_point(&entries, &mount.directory)?;
     let parent = table::mount_containing(&entries, &directory).map(|entry| entry.id);

@@ -8,6 +8,7 @@ mod file;
 mod find;
 mod ocf;
 mod query;
+mod readiness;
 mod record;
 mod reload;
 mod role;
@@ -27,6 +28,7 @@ pub(crate) use drop_ins::install_mount_drop_in;
 pub use environment::Scripts;
 pub use file::{CallingConvention, ScriptFile};
 pub use ocf::query_metadata;
+pub(crate) use readiness::test_agent;
 pub use reload::reload_action;
 pub(crate) use reload::{is_run_by_ocf_agent, reload_unsupported_outcome};
 pub use source::{ActionSupport, ScriptSource};
@@ -243,6 +245,11 @@ async fn run_agent(
 
 /// Returns a watch on the main processes of a running service, or `None` if no process is known.
 pub(crate) async fn watch_processes(scripts: &Scripts, resource: &ResourceSpec) -> Option<ProcessWatch> {
+    ProcessWatch::new(&main_processes(scripts, resource).await?)
+}
+
+/// Returns the main processes of a running service, or `None` if they cannot be determined.
+pub(crate) async fn main_processes(scripts: &Scripts, resource: &ResourceSpec) -> Option<Vec<procfs::ProcessStat>> {
     let (timeout, cancel) = (Duration::ZERO, Cancel::never());
     let leaders = match find_agent(scripts, resource, timeout, &cancel).await.ok()? {
         Agent::Unit(service) => service.main_processes().await.ok()?,
@@ -258,7 +265,7 @@ pub(crate) async fn watch_processes(scripts: &Scripts, resource: &ResourceSpec) 
         }
         Agent::NoUnit(_) | Agent::NoScript(_) => return None,
     };
-    ProcessWatch::new(&leaders)
+    Some(leaders)
 }
 
 impl ScriptOperation<'_> {

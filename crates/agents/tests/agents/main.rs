@@ -16,6 +16,7 @@ mod filesystem;
 mod mount_guards;
 mod ocf;
 mod queue;
+mod readiness;
 mod reload;
 mod scripts;
 mod services;

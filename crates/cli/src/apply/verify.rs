@@ -26,6 +26,12 @@ pub(crate) struct ChangeObserver<'a> {
     last_revert: Option<(u64, String)>,
 }
 
+/// Returns the summary of a status without the last failover, which has nothing to do with the change.
+fn present_summary(status: &Status) -> String {
+    let present = status.last_failover.as_ref().and_then(|sentence| status.summary.strip_suffix(sentence));
+    present.unwrap_or(&status.summary).trim_end().to_owned()
+}
+
 /// The state of the resources after a change.
 pub(crate) struct ChangeOutcome {
     /// The first line of the status.
@@ -85,11 +91,11 @@ impl<'a> ChangeObserver<'a> {
             let awaits_plan = planned.is_some() || revert.is_some();
             if history.is_verifying || (awaits_plan && (!history.is_settled || changing.is_some())) {
                 down_since = None;
-                return Ok(Err(status.summary));
+                return Ok(Err(present_summary(&status)));
             }
 
             if self.has_new_dead_link(&status) && started.elapsed() < NEW_LINK_GRACE.min(timeout / 2) {
-                return Ok(Err(status.summary));
+                return Ok(Err(present_summary(&status)));
             }
 
             // A clone instance that has lost its node does not mean that the change has failed.
@@ -97,13 +103,13 @@ impl<'a> ChangeObserver<'a> {
                 group.health == Some(GroupHealth::Failed) || (is_planned(group) && group.is_down())
             };
             let failed = watched().filter(is_failed).max_by_key(|group| was_running(group));
-            let Some(failed) = failed.filter(|_| awaits_plan) else { return Ok(Ok((status.summary.clone(), None))) };
+            let Some(failed) = failed.filter(|_| awaits_plan) else { return Ok(Ok((present_summary(&status), None))) };
             if down_since.get_or_insert_with(Instant::now).elapsed() < FAILURE_CONFIRMATION_TIME.min(timeout / 2) {
-                return Ok(Err(status.summary.clone()));
+                return Ok(Err(present_summary(&status)));
             }
 
             let problem = format!("{} has not started: {}", failed.label(), failed.reason);
-            Ok(Ok((status.summary.clone(), Some(problem))))
+            Ok(Ok((present_summary(&status), Some(problem))))
         })?;
 
         let timed_out = || Some(format!("the resources have not settled within {} s", timeout.as_secs()));

@@ -6,8 +6,8 @@ use super::guarantees::{Fault, format_upper_bound, predict_interruptions};
 use hearth_config::{ClusterConfig, Config, PingTarget};
 use hearth_forecast::Risk;
 use hearth_types::fence::reset::TIMEOUTS_UNTIL_RESET;
-use hearth_types::{GroupSpec, ResourceKind, with_clock_drift};
-use std::collections::BTreeSet;
+use hearth_types::with_clock_drift;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The effect of a fault on some or all groups.
@@ -30,15 +30,6 @@ impl FaultOutcome {
             groups => format!("{} ({})", self.text, groups.join(", ")),
         }
     }
-}
-
-/// The outcome for the groups that do not fail over together with the others.
-enum RemainingGroups {
-    /// The groups fail over only after a delay or a condition, which the string describes. The flag is true if no
-    /// operator action is needed.
-    Wait(String, bool),
-    /// Another line of the output covers these groups.
-    ReportedElsewhere,
 }
 
 /// Returns the outcomes of all faults, in the order in which they are shown.
@@ -97,87 +88,50 @@ fn outcomes_for_fault(
     fault: Fault,
     interruption: String,
 ) -> Vec<FaultOutcome> {
-    let for_all_groups = |text| vec![FaultOutcome { fault, text, is_automatic: true, groups: Vec::new() }];
-    let Some((moves, remaining)) = partial_failover(&config.cluster, fault) else {
-        return for_all_groups(interruption);
+    let is_node_loss = fault.may_be_frozen() || fault.may_be_powered_off();
+    let waiting = if is_node_loss { forecast.waiting_groups(fault.may_be_frozen()) } else { BTreeMap::new() };
+    let Some(risk) = waiting.values().next() else {
+        return vec![FaultOutcome { fault, text: interruption, is_automatic: true, groups: Vec::new() }];
     };
 
-    // A group also waits if it depends on one that waits.
-    let waiting: BTreeSet<_> =
-        forecast.risks().filter(|(_, risk)| **risk == Risk::NoProof).map(|(group, _)| &group.id).collect();
-    let (moving, staying): (Vec<_>, Vec<_>) =
-        config.resources.groups.iter().partition(|group| moves(group) && !waiting.contains(&group.id));
-    if staying.is_empty() {
-        return for_all_groups(interruption);
-    }
-
-    let names = |groups: &[&GroupSpec]| groups.iter().map(|group| group.id.to_string()).collect::<Vec<_>>();
-    let mut results = Vec::new();
-    if !moving.is_empty() {
-        results.push(FaultOutcome { fault, text: interruption, is_automatic: true, groups: names(&moving) });
-    }
-    if let RemainingGroups::Wait(text, is_automatic) = remaining {
-        let groups = if moving.is_empty() { Vec::new() } else { names(&staying) };
-        results.push(FaultOutcome { fault, text, is_automatic, groups });
-    }
-    results
+    let names = |is_waiting: bool| -> Vec<String> {
+        let groups = config.resources.groups.iter().enumerate();
+        groups
+            .filter(|(index, _)| waiting.contains_key(index) == is_waiting)
+            .map(|(_, group)| group.id.to_string())
+            .collect()
+    };
+    let moving = Some(names(false)).filter(|groups| !groups.is_empty());
+    let groups = if moving.is_some() { names(true) } else { Vec::new() };
+    let moving = moving.map(|groups| FaultOutcome { fault, text: interruption, is_automatic: true, groups });
+    let staying = describe_wait(&config.cluster, risk).map(|(text, is_automatic)| FaultOutcome {
+        fault,
+        text,
+        is_automatic,
+        groups,
+    });
+    moving.into_iter().chain(staying).collect()
 }
 
-/// A predicate that selects groups.
-type GroupPredicate = fn(&GroupSpec) -> bool;
-
-/// Determines whether only some groups fail over immediately after `fault`. If so, returns a predicate that selects
-/// those groups, and the outcome for the remaining groups. Returns `None` if all groups fail over.
-fn partial_failover(cluster: &ClusterConfig, fault: Fault) -> Option<(GroupPredicate, RemainingGroups)> {
-    let has_fencing = cluster.fencing.is_configured();
-    let may_be_frozen = fault.may_be_frozen();
-    match cluster.nodes.len() {
-        // R-PAIR-8: only file systems wait, and only while the old owner's kernel still responds.
-        3.. if cluster.permits.unfenced => may_be_frozen.then(|| {
-            let text = "no failover while that node still answers on the network; start hearthd there, or power it off";
-            (has_no_mounts as GroupPredicate, RemainingGroups::Wait(text.to_owned(), false))
-        }),
-        3.. if cluster.permits.without_majority => None,
-        // R-TAKE-2: virtual IPs move after a timeout, but all other resources need proof that they have stopped.
-        3.. if fault.may_be_powered_off() || may_be_frozen => Some((
-            needs_no_fencing,
-            if has_fencing { RemainingGroups::ReportedElsewhere } else { outcome_awaiting_stop_proof(cluster) },
-        )),
-        2 if has_fencing || !may_be_frozen => None,
-        2 if cluster.tiebreaker_disk.is_some() => Some((has_no_mounts, outcome_awaiting_stop_proof(cluster))),
-        // A pair without fencing (permit `unfenced`): if only hearthd has failed, the old owner's kernel still responds
-        // and its file systems stay mounted.
-        2 => {
-            let text =
-                "no failover: that node still has its file systems mounted; start hearthd there, or power it off";
-            Some((has_no_mounts, RemainingGroups::Wait(text.to_owned(), false)))
-        }
-        _ => None,
-    }
-}
-
-fn needs_no_fencing(group: &GroupSpec) -> bool {
-    group.resources.iter().all(|resource| resource.address().is_some() || resource.is_stateless())
-}
-
-fn has_no_mounts(group: &GroupSpec) -> bool {
-    !group.resources.iter().any(|resource| matches!(resource.kind, ResourceKind::Filesystem { .. }))
-}
-
-/// Returns the outcome for groups that move only once their old node has provably stopped them.
-fn outcome_awaiting_stop_proof(cluster: &ClusterConfig) -> RemainingGroups {
-    match &cluster.watchdog {
-        Some(watchdog) => {
+/// Returns what the groups with this risk wait for, and whether that happens without an operator. Returns `None` for fencing,
+/// which has its own line.
+fn describe_wait(cluster: &ClusterConfig, risk: &Risk) -> Option<(String, bool)> {
+    let text = match (risk, &cluster.watchdog) {
+        _ if cluster.fencing.is_configured() => return None,
+        (Risk::NoProof, Some(watchdog)) => {
             let reset_time = cluster.timing.lease() + watchdog.timeout * TIMEOUTS_UNTIL_RESET;
             let proof_time = with_clock_drift(reset_time) + Duration::from_secs(1);
             let text = "provided that a hardware watchdog has reset that node by then; longer with iTCO_wdt or the \
                 SBSA watchdog";
-            RemainingGroups::Wait(format!("about {}, {text}", format_upper_bound(proof_time)), true)
+            return Some((format!("about {}, {text}", format_upper_bound(proof_time)), true));
         }
-        None => {
-            let text = "no failover: nothing proves that the resources have stopped; restart that node, or run \
-                `hearth node confirm-off` once it is off";
-            RemainingGroups::Wait(text.to_owned(), false)
+        (Risk::HostAnswers, _) => {
+            "no failover while that node still answers on the network; start hearthd there, or power it off"
         }
-    }
+        _ => {
+            "no failover: nothing proves that the resources have stopped; restart that node, or run \
+            `hearth node confirm-off` once it is off"
+        }
+    };
+    Some((text.to_owned(), false))
 }

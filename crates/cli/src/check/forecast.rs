@@ -2,7 +2,7 @@
 
 use hearth_config::Config;
 use hearth_forecast::{HealthyPreview, Risk};
-use hearth_model::{Constraint, LocationPreference, Model, PlacementUnit, Rule, RuleExpression, RuleScore, TargetRole};
+use hearth_model::{Constraint, LocationPreference, Model, PlacementUnit, TargetRole};
 use hearth_scheduler::score::UnitExplanation;
 use hearth_types::{GroupSpec, NodeName};
 use std::collections::BTreeMap;
@@ -43,7 +43,7 @@ impl<'a> Forecast<'a> {
     pub(crate) fn new(config: &'a Config) -> Forecast<'a> {
         let (model, nodes) = (config.model.rules.scored_model(), &config.cluster.nodes);
         let eligible_nodes: Vec<&NodeName> = nodes.iter().filter(|node| !config.resources.is_witness(node)).collect();
-        let offline = HealthyPreview::offline(config, hearth_crm::assumed_attributes(model));
+        let offline = HealthyPreview::offline(config).assuming(hearth_crm::assumed_attributes(model));
         let joined = offline.clone().with_nodes(nodes);
         let (scores, initial_preview) = (joined.scores(), joined.settled());
 
@@ -97,12 +97,22 @@ impl<'a> Forecast<'a> {
     /// Returns the sentence about the cluster's protection against node failures, as `hearth status` would show it for
     /// the healthy cluster.
     pub(crate) fn protection_summary(&self) -> String {
-        self.initial_preview.protection_summary(&self.node_loss_forecast)
+        self.initial_preview.protection_summary(self.config, &self.node_loss_forecast)
     }
 
     /// Returns each group that would not survive the loss of a node, with the reason.
     pub(crate) fn risks(&self) -> impl Iterator<Item = (&'a GroupSpec, &Risk)> {
         self.node_loss_forecast.risks().map(|(index, _, risk)| (&self.config.resources.groups[index], risk))
+    }
+
+    /// Returns the groups that would not fail over together with a virtual IP, by their indices and with the reason. With
+    /// `is_host_up`, only the owner's daemon has failed.
+    pub(super) fn waiting_groups(&self, is_host_up: bool) -> BTreeMap<usize, Risk> {
+        let forecast = self.initial_preview.forecast_before_proof(is_host_up);
+        let waits = forecast
+            .risks()
+            .filter(|(.., risk)| matches!(risk, Risk::NoProof | Risk::HostAnswers | Risk::UnknownAddress));
+        waits.map(|(index, _, risk)| (index, risk.clone())).collect()
     }
 
     /// Returns where a group will run, or `None` for a group of haresources.
@@ -189,26 +199,13 @@ impl<'a> Forecast<'a> {
 /// Returns a flag for each placement unit that is true if the placement depends on values that agents report. That is
 /// the case if the unit is promotable, or has a rule on an attribute that no `node` line sets.
 fn find_agent_dependent_units(model: &Model, unit_indices: &BTreeMap<&str, usize>) -> Vec<bool> {
-    fn needs_agent(rule: &Rule, is_reported: &impl Fn(&str) -> bool) -> bool {
-        let tests_reported = |test: &RuleExpression| match test {
-            RuleExpression::Defined(attribute, _) | RuleExpression::Compare { attribute, .. } => is_reported(attribute),
-            RuleExpression::Rule(inner) => needs_agent(inner, is_reported),
-            _ => false,
-        };
-        matches!(&rule.score, RuleScore::Attribute(name) if is_reported(name)) || rule.tests.iter().any(tests_reported)
-    }
-
-    let is_reported = |name: &str| {
-        let mut configured = model.nodes.iter().flat_map(|node| &node.attributes);
-        (!name.starts_with('#') || name.starts_with("#health")) && !configured.any(|(key, _)| key == name)
-    };
     let is_promotable =
         |unit: &PlacementUnit| unit.clone.is_some() && unit.meta(&model.defaults).promotable == Some(true);
 
     let mut is_dynamic: Vec<bool> = model.units.iter().map(is_promotable).collect();
     for constraint in &model.constraints {
         let Constraint::Location(location) = constraint else { continue };
-        let is_agent_rule = |preference: &LocationPreference| matches!(preference, LocationPreference::Rule(rule) if needs_agent(rule, &is_reported));
+        let is_agent_rule = |preference: &LocationPreference| matches!(preference, LocationPreference::Rule(rule) if model.needs_reported_attribute(rule));
         if location.preferences.iter().any(is_agent_rule) {
             for unit in location.resources.iter().filter_map(|name| unit_indices.get(&*name.text)) {
                 is_dynamic[*unit] = true;

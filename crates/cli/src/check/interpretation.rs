@@ -71,7 +71,9 @@ pub(super) fn checks_and_hooks(config: &Config, group: &GroupSpec) -> Vec<(Strin
         let preemption = if priority.preempts { "" } else { "; does not preempt" };
         (format!("priority of {node}"), format!("{passing}{failing}{preemption}"))
     });
-    checks.chain(priorities).chain(hooks).collect()
+    let tests = config.readiness_tests.get(&group.id).into_iter().flatten();
+    let tests = tests.map(|token| (token.clone(), "tests the backup nodes; a failure only warns".to_owned()));
+    checks.chain(tests).chain(priorities).chain(hooks).collect()
 }
 
 fn describe_ping_target(target: &PingTarget) -> String {

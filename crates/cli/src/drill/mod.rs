@@ -5,6 +5,7 @@ mod cable;
 mod client;
 mod fence;
 mod interrupt;
+mod readiness;
 mod window;
 
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
@@ -39,7 +40,11 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Args)]
 pub(crate) struct DrillOptions {
     /// Group to move away and back, or a part of its name; it must have a virtual IP
-    pub(crate) group: String,
+    #[arg(required_unless_present = "dry_run")]
+    pub(crate) group: Option<String>,
+    /// Move nothing, but test now whether the backup nodes could start the groups
+    #[arg(long, conflicts_with_all = ["port", "kill", "cable", "fence", "allowed", "window", "keep"])]
+    pub(crate) dry_run: bool,
     /// TCP port of the service to probe. If nothing listens there, the drill measures the downtime of the virtual
     /// IP, not of the service
     #[arg(long, default_value_t = 694)]
@@ -94,6 +99,11 @@ struct StepOutcome {
 /// Checks the preconditions, asks for confirmation, runs the steps, restores the placement, and reports the results.
 pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let status = fetch_status(socket, RESPONSE_TIMEOUT)?;
+    let group = options.group.as_ref().map(|name| find_group(&status, name));
+    let group = match group {
+        Some(group) if !options.dry_run => group,
+        group => return readiness::run(socket, &status, group.transpose()?, options.json, style),
+    };
     if status.health != Health::Ok {
         let text = format!("cannot start a drill while the cluster is not healthy: {}", status.summary);
         return Err(CliError::new(Exit::Error, text)
@@ -103,7 +113,7 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
         return Err(CliError::new(Exit::Error, format!("cannot start a drill outside its time window, {window}")));
     }
 
-    let group = find_group(&status, &options.group)?;
+    let group = group?;
     let address = virtual_ip_of(group)?;
     if options.kill && !is_managed_by_systemd() {
         return Err(CliError::new(

@@ -86,7 +86,7 @@ pub(super) fn node_lines(screen: &MonitorScreen, status: &Status, width: usize, 
         ]));
 
         for link in &node.links {
-            let (tone, state) = labels::link_label(node, link);
+            let (tone, state) = labels::link_label(status, node, link);
             let is_shown = if tone == Tone::Good { has_space && !node.local } else { has_space || node.online };
             if is_shown {
                 let style = if tone == Tone::Good { Style::new() } else { screen.style(tone) };

@@ -11,7 +11,7 @@ use anyhow::anyhow;
 use hearth_config::Config;
 use hearth_control::{Reply, Request, TimelineEvent};
 use hearth_display::clock;
-use hearth_dryrun::{AgentCall, DryRunEvent, DryRunTrace, InitialState, dry_run};
+use hearth_forecast::dry_run::{AgentCall, DryRunEvent, DryRunTrace, InitialState, dry_run};
 use hearth_runtime::files;
 use hearth_types::{OpAction, ResourceSpec};
 use std::collections::{BTreeMap, BTreeSet};

@@ -90,6 +90,10 @@ pub(crate) fn input(input: &Input) -> String {
         Input::CheckResult { name, result } => {
             format!("{name}: {}", result.as_ref().err().map_or("passes", String::as_str))
         }
+        Input::Readiness(failures) => format!("failing readiness tests: {}", failures.len()),
+        Input::StartWaiting { resource, reason } => {
+            format!("{resource}: {}", reason.as_deref().unwrap_or("no longer waiting"))
+        }
         Input::WatchMembers(_) => "a hook has been removed".to_owned(),
         Input::HookFailed { text, .. } | Input::Condition { text, .. } => text.clone(),
         Input::Address(report) => format!("{report:?}"),

@@ -2,7 +2,7 @@
 
 use super::{SimulateOptions, SimulationOutcome, list_assumptions};
 use crate::crm_file::CrmFile;
-use hearth_dryrun::{AgentStep, Instance, SimulatedPlacement, Simulation};
+use hearth_forecast::dry_run::{AgentStep, Instance, SimulatedPlacement, Simulation};
 use serde_json::{Map, Value, json};
 
 fn placement_json(placement: &SimulatedPlacement) -> Value {

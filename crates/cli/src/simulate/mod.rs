@@ -11,7 +11,7 @@ use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use clap::Args;
 use hearth_display::OutputStyle;
-use hearth_dryrun::{AgentStep, OCF_NOT_RUNNING, SimulatedPlacement, Simulation, UnknownName};
+use hearth_forecast::dry_run::{AgentStep, OCF_NOT_RUNNING, SimulatedPlacement, Simulation, UnknownName};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]

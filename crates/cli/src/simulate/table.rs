@@ -5,7 +5,7 @@ use super::{SimulateOptions, SimulationOutcome, list_assumptions};
 use crate::crm_file::CrmFile;
 use hearth_crm::CrmLevel;
 use hearth_display::{OutputStyle, Page, Tone};
-use hearth_dryrun::{AgentStep, Instance, SimulatedPlacement, Simulation};
+use hearth_forecast::dry_run::{AgentStep, Instance, SimulatedPlacement, Simulation};
 use hearth_model::{Role, Score};
 use hearth_scheduler::score::UnitExplanation;
 

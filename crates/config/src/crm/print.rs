@@ -29,6 +29,7 @@ pub fn to_crm(config: &Config) -> String {
         source: _,
         mounts: _,
         configured_timeouts: _,
+        readiness_tests: _,
         hooks: _,
         names,
         resources,
@@ -94,7 +95,8 @@ impl CrmPrinter<'_> {
         let hooks = config.hooks.get(id).into_iter().flatten().map(|hook| hook.haresources_token());
         let probes =
             config.addressing.probes.iter().filter(|(_, owner)| *owner == id).map(|(port, _)| format!("probe::{port}"));
-        let mut extensions: Vec<String> = checks.chain(hooks).chain(probes).collect();
+        let tests = config.readiness_tests.get(id).into_iter().flatten().cloned();
+        let mut extensions: Vec<String> = checks.chain(tests).chain(hooks).chain(probes).collect();
 
         let mut members = Vec::new();
         for spec in resources {

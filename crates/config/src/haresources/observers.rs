@@ -1,4 +1,4 @@
-//! `needs::`, `prefers::` and `notify::`: the words of a line that are not resources, and act on every node.
+//! `needs::`, `prefers::`, `ready::` and `notify::`: the words of a line that are not resources, and act on every node.
 
 use super::ResourceReader;
 use super::priorities::PRIORITY_KEYWORDS;
@@ -15,6 +15,7 @@ use hearth_types::{AgentClass, GroupId, OnStopFail, ResourceKind, ResourceSpec};
 
 const NEEDS_KEYWORD: &str = "needs";
 pub(super) const PREFERS_KEYWORD: &str = "prefers";
+const READY_KEYWORD: &str = "ready";
 const NOTIFY_KEYWORD: &str = "notify";
 /// The maximum length of a check in bytes. Its text is used as the name of a node attribute.
 const MAX_CHECK_LEN: usize = 512;
@@ -28,6 +29,7 @@ pub(crate) struct GroupExtensions {
     pub(crate) checks: NodeChecks,
     pub(crate) priorities: Priorities,
     pub(crate) hooks: BTreeMap<GroupId, Vec<Hook>>,
+    pub(crate) readiness_tests: BTreeMap<GroupId, Vec<String>>,
     pub(crate) addressing: crate::Addressing,
     check_names: BTreeSet<String>,
 }
@@ -37,10 +39,10 @@ pub(super) fn keyword<'a>(word: &Word<'a>) -> &'a str {
 }
 
 impl ResourceReader<'_> {
-    /// Returns true for `needs::`, `prefers::`, `notify::` and the words for priorities. A site's own script with such
+    /// Returns true for `needs::`, `prefers::`, `ready::`, `notify::` and the words for priorities. A site's own script with such
     /// a name is still a resource.
     pub(super) fn is_check_or_hook(&self, word: &Word<'_>) -> bool {
-        [NEEDS_KEYWORD, PREFERS_KEYWORD, NOTIFY_KEYWORD]
+        [NEEDS_KEYWORD, PREFERS_KEYWORD, READY_KEYWORD, NOTIFY_KEYWORD]
             .iter()
             .chain(&PRIORITY_KEYWORDS)
             .any(|name| *name == keyword(word))
@@ -94,7 +96,8 @@ impl ResourceReader<'_> {
             .checks
             .get(group)
             .is_some_and(|checks| checks.iter().any(|check| check.attribute == word.text));
-        self.observers.check_names.insert(word.text.to_string());
+        let is_readiness_test = keyword(word) == READY_KEYWORD;
+        self.observers.check_names.extend((!is_readiness_test).then(|| word.text.to_string()));
 
         let diagnostic = match HealthCheck::parse(&args) {
             Err((reason, help)) => {
@@ -120,6 +123,14 @@ impl ResourceReader<'_> {
             Ok(check) => {
                 if let HealthCheck::Command { program, .. } = check {
                     self.warn_about_missing_program(word, program);
+                }
+                if is_readiness_test {
+                    return self
+                        .observers
+                        .readiness_tests
+                        .entry(group.clone())
+                        .or_default()
+                        .push(word.text.to_string());
                 }
                 let check =
                     NodeCheck { attribute: word.text.to_string(), is_required, schedule: CheckSchedule::default() };

@@ -46,6 +46,7 @@ impl From<Config> for RecordedConfig {
             hooks,
             addressing,
             configured_timeouts: _,
+            readiness_tests: _,
             keys: _,
         } = config;
         let CompiledModel { rules, graph, failure_policy } = model;
@@ -89,6 +90,7 @@ impl From<RecordedConfig> for Config {
             hooks,
             addressing,
             configured_timeouts: Default::default(),
+            readiness_tests: Default::default(),
             keys: Keys::default(),
         }
     }

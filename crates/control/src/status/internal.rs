@@ -17,6 +17,10 @@ pub struct InternalStatus {
     pub assigned_since_join: BTreeSet<String>,
     /// True if the resource configuration changed within the last minute.
     pub is_reconfigured: bool,
+    /// True while the cluster state shows the membership of an earlier daemon on this node, and may therefore be outdated.
+    pub awaits_admission: bool,
+    /// True if this node has left the cluster cleanly, and has not joined again.
+    pub has_left: bool,
     /// True while the merge of a diverged epoch may still restore groups that are missing from this status.
     pub is_merging: bool,
     /// The failing node checks of each group as (node, check), by group id.

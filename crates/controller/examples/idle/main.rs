@@ -299,6 +299,7 @@ fn config(local: usize, count: usize) -> Config {
         source: Default::default(),
         mounts: Default::default(),
         configured_timeouts: Default::default(),
+        readiness_tests: Default::default(),
         names: Default::default(),
         hooks: Default::default(),
         addressing: Default::default(),

@@ -5,6 +5,7 @@ pub(crate) mod maintenance;
 pub(crate) mod merge;
 pub(crate) mod move_groups;
 pub(crate) mod overrides;
+mod readiness;
 pub(crate) mod release;
 pub(crate) mod reload;
 pub(crate) mod review;
@@ -314,6 +315,10 @@ pub(crate) fn move_request(
         Ok(idle) => exclude_groups(&idle, &mut groups, &mut entry),
         Err(refusal) => return Err(refusal.to_reply(cluster)),
     }
+    // Monitoring scripts call `hb_standby` and `hb_takeover` after a failure, when any node is worth trying.
+    if label.kind == RequestKind::Move {
+        readiness::check_destinations(dc, cluster, &entry, &groups)?;
+    }
     Ok(CommandProposal { groups, wait, ..CommandProposal::new(request, entry, goal) }.with_event(
         "record",
         label.kind,
@@ -369,6 +374,7 @@ pub(crate) fn failback_request(
         Ok(idle) => exclude_groups(&idle, &mut groups, &mut entry),
         Err(refusal) => return Err(refusal.to_reply(cluster)),
     }
+    readiness::check_destinations(dc, cluster, &entry, &groups)?;
     if let Entry::Failback { groups: named, .. } = &mut entry {
         named.extend(unpinned);
     }

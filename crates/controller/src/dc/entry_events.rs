@@ -6,7 +6,9 @@ use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::fencing::losses::parse_legacy_fence_batch;
-use hearth_cib::{Entry, FenceConfirmation, MaintenanceSubject, Override, Rejection, ReportKind, RequestLabel};
+use hearth_cib::{
+    AttributeChange, Entry, FenceConfirmation, MaintenanceSubject, Override, Rejection, ReportKind, RequestLabel,
+};
 use hearth_control::EventAssignment;
 use hearth_types::fence::reset::decode_reset_time;
 use hearth_types::{GroupId, NodeName, OpAction, PermitKind, ResourceId, Timestamp};
@@ -54,7 +56,8 @@ fn report_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Ent
             return report_connectivity(cluster, fx, now, node, unservable, *pings);
         }
         Entry::Noop | Entry::Graph { .. } | Entry::Epoch { .. } => return,
-        Entry::Attributes { .. } | Entry::Leased { .. } | Entry::Verify { .. } => return,
+        Entry::Attributes { node, changes, .. } => return report_readiness(cluster, fx, now, node, changes),
+        Entry::Leased { .. } | Entry::Verify { .. } => return,
         Entry::Configure { model, .. } => groups_configured_event(model.groups.len()),
         Entry::Admit { node, .. } => {
             // The peers acknowledge a new generation only after a heartbeat has shown it to them.
@@ -137,6 +140,24 @@ fn report_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Ent
         }
     };
     fx.events.note(now, severity, name, subject, text);
+}
+
+fn report_readiness(cluster: &Cluster, fx: &mut Effects, now: Timestamp, node: &NodeName, changes: &[AttributeChange]) {
+    for AttributeChange { name, value, .. } in changes {
+        let Some(group) = name.strip_prefix(hearth_control::UNREADY_PREFIX).map(GroupId::from) else { continue };
+        let label = cluster.config().group_label(&group);
+        let (severity, name, text) = match value {
+            Some(reason) => {
+                (Severity::Warning, "node-unready", format!("{node} is not ready to run {label}: {reason}."))
+            }
+            None => (
+                Severity::Info,
+                "node-unready-ended",
+                format!("{node} no longer has a failed readiness test for {label}."),
+            ),
+        };
+        fx.events.note(now, severity, name, node.clone(), text);
+    }
 }
 
 fn node_probed_event(node: &NodeName) -> (Severity, &'static str, String, String) {

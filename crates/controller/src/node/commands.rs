@@ -234,6 +234,11 @@ impl Node {
                 node.map_or(refusal, |node| refused(format!("{node} is not quarantined"), Some(help), false))
             })
         });
+        // The attributes go first, so that the status is healthy when the command returns.
+        if let Some((proposal, state)) = proposal.as_ref().ok().zip(self.cluster.cluster_state()) {
+            self.resources.forget_failed_starts(state, now, &proposal.entry);
+            self.resources.attributes_mut().submit_pending_changes(&mut self.cluster, &mut self.agreement, now);
+        }
         let scope = subject.map(|name| format!(" of {name}")).unwrap_or_default();
         self.submit_command(
             now,

@@ -100,6 +100,7 @@ impl Node {
         }
 
         self.resources.publish_blocked_starts(cluster, state, now);
+        self.resources.publish_readiness(cluster, state, now);
         let cannot_lock = self.lease.disk_lock().has_error().then(|| "yes".to_owned());
         // Publish the loss of carrier only if a serial line or a disk can still reach the peer. With only network
         // paths, the peer could not learn of it, and the write would only delay the stops on this node.

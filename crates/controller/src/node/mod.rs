@@ -254,6 +254,8 @@ impl Node {
                 let kind = AlertKind::Condition { condition, holds };
                 alert_locally(&mut fx.alerts, cluster, now, kind, cluster.local(), text);
             }
+            Input::Readiness(failures) => self.resources.set_failed_tests(failures),
+            Input::StartWaiting { resource, reason } => self.resources.set_check_response(resource, reason),
             Input::WatchMembers(members) => self.resources.watch_members(members),
             Input::Address(report) => self.resources.on_address_report(cluster, fx, now, report),
             Input::NodeListChanged { id, result } => {

@@ -74,6 +74,7 @@ impl Node {
                     }
                     if rejection.is_none() {
                         self.merger.on_applied(&entry);
+                        self.resources.remember_expired_start(&self.cluster, &entry);
                     }
                     self.dc.report_applied_entry(&self.cluster, &mut self.fx, now, &entry, rejection);
                 }

@@ -10,7 +10,7 @@ use hearth_control::Reply;
 use hearth_scheduler::LiveView;
 use hearth_types::{FailurePolicy, Timestamp};
 
-/// The planner's and executors' inputs as they are sent for a dry run. The client reads them as `hearth_dryrun::State`.
+/// The planner's and executors' inputs as they are sent for a dry run. The client reads them as `hearth_forecast::dry_run::InitialState`.
 #[derive(serde::Serialize)]
 struct DryRunState<'a, Rules> {
     record: &'a ClusterState,

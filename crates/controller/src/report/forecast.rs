@@ -4,7 +4,7 @@ use crate::lease::watchdog::is_software_watchdog;
 use crate::report::view::ReportContext;
 use hearth_cib::ClusterState;
 use hearth_control::{GroupView, Status};
-use hearth_forecast::{Forecast, ForecastInputs, Risk, Watchdog};
+use hearth_forecast::{Forecast, ForecastInputs, Risk, Watchdog, readiness_risk};
 use hearth_scheduler::{LiveView, Plan};
 use std::collections::BTreeMap;
 
@@ -29,8 +29,15 @@ impl ReportContext<'_> {
         let watchdogs: BTreeMap<_, _> = armed.map(|(name, armed)| (name.clone(), kind(armed))).collect();
         let (settings, peer_has_own_devices) = (&cluster.config().cluster, cluster.peer_has_own_fence_devices());
         Some(
-            ForecastInputs { settings, cluster_state: state, view, watchdogs: &watchdogs, peer_has_own_devices }
-                .forecast(),
+            ForecastInputs {
+                settings,
+                cluster_state: state,
+                view,
+                watchdogs: &watchdogs,
+                peer_has_own_devices,
+                is_host_up: false,
+            }
+            .forecast(),
         )
     }
 }
@@ -49,6 +56,7 @@ pub(super) fn add_loss_forecasts(state: &ClusterState, plan: &Plan, forecast: &F
 
         let Some(standbys) = &mut view.standbys else { continue };
         let others = placement.alternatives.iter().filter(|other| other.could_run).map(|other| &other.node);
+        let others = others.filter(|node| readiness_risk(state, group, node).is_none());
         let owner_loss = losses.first().filter(|loss| Some(loss.node.as_str()) == view.node.as_deref());
         if owner_loss.is_none_or(|loss| loss.risk.is_none()) {
             let successor = owner_loss.and_then(|loss| loss.successor.as_ref());

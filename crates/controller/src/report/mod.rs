@@ -64,7 +64,8 @@ fn assigned_since_join(cluster: &Cluster) -> BTreeSet<String> {
     let Some((state, (_, joined))) = cluster.cluster_state().zip(cluster.generations().get(cluster.local())) else {
         return BTreeSet::new();
     };
-    let newer = state.assignments.iter().filter(|(_, assignment)| assignment.id.0 > joined.0);
+    // The index is zero if this node has joined without a cluster state, as it does after leaving a pair.
+    let newer = state.assignments.iter().filter(|(_, assignment)| joined.0 > 0 && assignment.id.0 > joined.0);
     newer.map(|(group, _)| group.to_string()).collect()
 }
 
@@ -127,6 +128,7 @@ impl ReportContext<'_> {
             }),
             nodes: self.cluster.config().cluster.nodes.iter().map(|name| self.node_view(now, name)).collect(),
             resources: self.resource_views(state, &plan),
+            unplugged: self.cluster.connectivity().unplugged_interfaces(),
             pings: ping_views(self.cluster, now),
             failures: self.failure_views(now, state),
             notes: self.status_notes(now),
@@ -144,7 +146,10 @@ impl ReportContext<'_> {
             addressing::add_findings(self.build_headline(now, &status, &plan, &forecast.unwrap_or_default()), findings);
         status.health = health;
         status.summary = details.iter().fold(service_sentence.clone(), |text, sentence| format!("{text} {sentence}"));
+        let member = state.and_then(|state| state.nodes.get(self.cluster.local()));
         status.internal = InternalStatus {
+            awaits_admission: member.is_some_and(|node| node.incarnation != self.cluster.incarnation()),
+            has_left: member.is_some_and(|node| node.member == hearth_cib::MemberState::Left),
             service: service_sentence,
             details,
             stop_reasons: self.dc.stop_reasons().recent_reasons(now),

@@ -5,8 +5,9 @@ use crate::admin::maintenance::has_unmonitored_group;
 use crate::report::forecast::describe_first_risk;
 use crate::report::summary::{Headline, clause_about, describe_refused_packets, join_names};
 use crate::report::view::ReportContext;
-use hearth_control::{FailureView, GroupHealth, GroupView, Health, LinkState, NodeView, Status};
+use hearth_control::{FailureView, GroupHealth, GroupView, Health, LinkState, NodeView, RunState, Status};
 use hearth_forecast::{Forecast, Risk};
+use hearth_model::graph::NodeCheck;
 use hearth_types::output::summarize_failure;
 use hearth_types::{NodeName, PermitKind, Timestamp};
 
@@ -38,12 +39,16 @@ impl ReportContext<'_> {
                 let (node, reason) = self.dc.quarantined_nodes(self.cluster).pop_first()?;
                 Some(format!("{node} {reason}. Run `hearth clear {node}` to end the quarantine."))
             })
+            .or_else(|| self.describe_failing_check(status))
             .or_else(|| describe_first_risk(self.cluster.cluster_state()?, status, forecast))
             .or_else(|| describe_dead_links(status))
             .or_else(|| describe_past_failures(&status.failures));
 
         match problem {
             Some(problem) => Headline::new(Health::Degraded, format!("{running}.")).with_detail(problem),
+            None if self.partly_running_group(status).is_some() => {
+                Headline::new(Health::Degraded, format!("{running}."))
+            }
             None => {
                 let drained = clause_about(&node_names(status, |node| node.standby), "drained");
                 Headline::new(Health::Ok, format!("{running} and every node is online."))
@@ -51,6 +56,29 @@ impl ReportContext<'_> {
                     .with_detail(drained.map(|clause| clause + "."))
             }
         }
+    }
+
+    /// Returns a group that is running without the members that a command has stopped. Its address may answer without a service.
+    fn partly_running_group<'a>(&self, status: &'a Status) -> Option<&'a GroupView> {
+        let state = self.cluster.cluster_state()?;
+        let mut running =
+            state.model.groups.iter().zip(&status.groups).filter(|(_, view)| view.state == RunState::Started);
+        running.find_map(|(group, view)| {
+            (state.overrides.enabled_members(group).len() < group.resources.len()).then_some(view)
+        })
+    }
+
+    /// Returns a sentence about a group that stays on its node although one of its checks is failing there.
+    fn describe_failing_check(&self, status: &Status) -> Option<String> {
+        let state = self.cluster.cluster_state()?;
+        self.cluster.graph().checks().iter().find_map(|(group, checks)| {
+            let (node, label) =
+                (&state.assignments.get(group)?.node, status.groups[state.model.group_position(group)?].label());
+            checks.iter().find_map(|NodeCheck { attribute, .. }| {
+                let reason = NodeCheck::failure_reason(state.attribute(node, attribute)?)?;
+                Some(format!("The check {attribute} of {label} is failing on {node} ({}).", summarize_failure(reason)))
+            })
+        })
     }
 
     /// Returns the clause of the headline that reports that the enabled groups are running.
@@ -62,6 +90,13 @@ impl ReportContext<'_> {
             true => ("was", "were", " when last checked"),
             false => ("is", "are", ""),
         };
+        if let Some(group) = self.partly_running_group(status) {
+            return format!(
+                "{} is only partly running on {}",
+                group.label(),
+                group.node.as_deref().unwrap_or("this node")
+            );
+        }
         match wanted[..] {
             [] if has_disabled => "No group is enabled".to_owned(),
             [] if !self.cluster.config().addressing.anycast.is_empty() => "Only anycast is configured".to_owned(),

@@ -24,13 +24,20 @@ pub(crate) fn start_blocker<'a>(state: &'a ClusterState, group: &GroupSpec) -> O
     state.attribute(&state.assignments.get(&group.id)?.node, &format!("{START_BLOCKED_PREFIX}{}", group.id))
 }
 
-/// Returns the description of a start or stop in the group that has outlasted its timeout.
+/// Returns the description of a start or stop in the group that has outlasted its timeout, or whose check is failing.
 pub(crate) fn delayed_operation<'a>(state: &'a ClusterState, group: &GroupSpec) -> Option<&'a str> {
     let name = format!("{DELAYED_PREFIX}{}", group.id);
     state.node_order.iter().filter(|node| state.is_admitted(node)).find_map(|node| state.attribute(node, &name))
 }
 
 impl Resources {
+    pub(crate) fn set_check_response(&mut self, check: ResourceId, response: Option<String>) {
+        match response {
+            Some(text) => self.check_responses.insert(check, hearth_types::output::to_single_line(&text)),
+            None => self.check_responses.remove(&check),
+        };
+    }
+
     pub(crate) fn set_start_blocked(&mut self, resource: &ResourceId, is_blocked: bool, now: Timestamp) {
         if is_blocked {
             self.blocked_since.entry(resource.clone()).or_insert(now);
@@ -66,7 +73,7 @@ impl Resources {
         }
 
         let delayed = self.wait_reasons.iter().filter(|(id, _)| self.executor.is_delayed(id));
-        for (id, text) in delayed.take(MAX_BLOCKED_GROUPS) {
+        for (id, text) in delayed.chain(&self.check_responses).take(MAX_BLOCKED_GROUPS) {
             if let Some((group, _)) = state.model.resource(id) {
                 values.insert(
                     format!("{DELAYED_PREFIX}{}", group.id),

@@ -11,6 +11,7 @@ mod node_checks;
 pub(crate) mod notifications;
 mod notify_variables;
 mod progress;
+mod readiness;
 
 use crate::Severity;
 use crate::agreement::RETRY_INTERVAL;
@@ -102,6 +103,11 @@ pub(crate) struct Resources {
     /// The time since which a persistent cause has blocked the start of each resource.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     blocked_since: BTreeMap<ResourceId, Timestamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    readiness: Option<readiness::LocalReadiness>,
+    /// The latest response of each check whose start is waiting for its service.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    check_responses: BTreeMap<ResourceId, String>,
 }
 
 impl Resources {
@@ -203,6 +209,8 @@ impl Resources {
             address_attributes: BTreeMap::new(),
             overdue_addresses: BTreeSet::new(),
             blocked_since: BTreeMap::new(),
+            readiness: None,
+            check_responses: BTreeMap::new(),
         }
     }
 }

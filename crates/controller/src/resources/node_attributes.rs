@@ -253,12 +253,23 @@ impl PendingAttributes {
 
     /// Sets or removes an attribute of this node that lasts until it leaves.
     pub(crate) fn set_local_attribute(&mut self, cluster: &Cluster, now: Timestamp, name: &str, value: Option<String>) {
-        let owner = AttributeOwner::Transient(cluster.local().clone());
+        if let Some(state) = cluster.cluster_state() {
+            self.set_attribute(state, now, AttributeOwner::Transient(cluster.local().clone()), name, value);
+        }
+    }
+
+    /// Sets or removes an attribute, unless `state` shows that value and no other change is pending.
+    pub(crate) fn set_attribute(
+        &mut self,
+        state: &ClusterState,
+        now: Timestamp,
+        owner: AttributeOwner,
+        name: &str,
+        value: Option<String>,
+    ) {
         let is_pending =
             self.waiting.iter().any(|pending| pending.change.owner == owner && pending.change.name == name);
-        if is_pending
-            || cluster.cluster_state().is_some_and(|state| state.attributes.get(&owner, name) != value.as_deref())
-        {
+        if is_pending || state.attributes.get(&owner, name) != value.as_deref() {
             self.enqueue_change(AttributeChange { owner, name: name.to_owned(), value }, now);
         }
     }

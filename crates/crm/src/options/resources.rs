@@ -68,6 +68,13 @@ pub(super) static META_ATTRIBUTE_ROWS: &[OptionRow] = &[
         "the group prefers nodes where this check passes, as with `prefers::` (a Hearth extension)",
     )
     .sets_meta(|meta, value| meta.extensions.push(format!("prefers::{value}"))),
+    obeyed_row(
+        Resource,
+        &["hearth-ready*"],
+        Any,
+        "a test for the backup nodes, as with `ready::` (a Hearth extension)",
+    )
+    .sets_meta(|meta, value| meta.extensions.push(format!("ready::{value}"))),
     obeyed_row(Resource, &["hearth-notify*"], Any, "a hook of the group, as with `notify::` (a Hearth extension)")
         .sets_meta(|meta, value| meta.extensions.push(format!("notify::{value}"))),
     obeyed_row(

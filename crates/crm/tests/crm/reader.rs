@@ -1,7 +1,7 @@
 //! Tests the parser on typed, exported and pasted configurations: what it accepts, and how and where it reports errors.
 
 use hearth_crm::{CrmLevel, LineIndex, fill_in_assumptions, read};
-use hearth_dryrun::Simulation;
+use hearth_forecast::dry_run::Simulation;
 use hearth_model::{Constraint, ConstraintMembers, Role};
 use hearth_scheduler::score::ScoringEngine;
 

@@ -13,7 +13,7 @@ use hearth_wire::{Message, PacketErrorKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const LAST_CHECKED_KIND: usize = 50;
+const LAST_CHECKED_KIND: usize = 52;
 
 /// Returns the index of an input's kind in [`sample_inputs`]. A new kind must be added to both.
 fn kind_index(input: &Input) -> usize {
@@ -68,6 +68,8 @@ fn kind_index(input: &Input) -> usize {
         Input::WatchMembers(_) => 47,
         Input::Condition { .. } => 48,
         Input::OpsFinished { .. } => 49,
+        Input::Readiness(_) => 50,
+        Input::StartWaiting { .. } => 51,
     }
 }
 
@@ -208,7 +210,7 @@ fn device_kinds(text: String, request_number: u64, flag: bool) -> Vec<Input> {
 }
 
 /// The inputs of `hearth apply`, checks and hooks, which follow those of [`device_kinds`].
-fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 10] {
+fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 12] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
         Input::Installed { config: Box::new(config), precedence: hearth_controller::ReloadPrecedence::Over(number) },
@@ -236,6 +238,8 @@ fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input;
                 remark: None,
             }],
         },
+        Input::Readiness([("web".into(), "no disk".into())].into()),
+        Input::StartWaiting { resource: "check".into(), reason: Some("refused".into()) },
     ]
 }
 
@@ -318,4 +322,21 @@ fn stored_results_of_several_operations_keep_their_form() {
     let input: Input = serde_json::from_str(stored).expect("a known input");
     assert!(matches!(&input, Input::OpsFinished { results, .. } if results[0].id == OpId(7)), "{input:?}");
     assert_eq!(serde_json::to_string(&input).expect("JSON"), stored);
+}
+
+/// The checkpoint is that of a node which has received the stored inputs.
+#[test]
+fn stored_readiness_results_keep_their_form() {
+    let stored = include_str!("../../../../tests/cargo/stored/readiness-inputs.json").trim_end();
+    let inputs: Vec<Input> = serde_json::from_str(stored).expect("known inputs");
+    assert_eq!(serde_json::to_string(&inputs).expect("JSON"), stored);
+
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/unready-node.cbor");
+    let controller = hearth_recording::resume(&std::fs::read(path).unwrap()).unwrap();
+    let state = hearth_recording::state_as_json(&controller).unwrap().to_string();
+    for field in
+        [r#""failed_tests":{"shop":"nginx is not installed"}"#, r#""check_responses":{"check::page":"HTTP 503"}"#]
+    {
+        assert!(state.contains(field), "{field} is missing");
+    }
 }

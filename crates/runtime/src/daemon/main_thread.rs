@@ -24,6 +24,7 @@ use crate::report::hooks::Hooks;
 use crate::report::log::{EventLog, Log};
 use crate::resources::node_checks::NodeChecks;
 use crate::resources::operations::OperationRunner;
+use crate::resources::readiness::ReadinessTester;
 use anyhow::anyhow;
 use hearth_agents::process::Reaper;
 use hearth_agents::runner::Agents;
@@ -50,6 +51,7 @@ pub(crate) struct MainThread {
     alerts: AlertDispatcher,
     hooks: Hooks,
     checks: NodeChecks,
+    readiness: ReadinessTester,
     config: Config,
     log: Log,
     agent: Arc<AddressAgent>,
@@ -99,9 +101,23 @@ impl MainThread {
         // A read error is unlikely, because the files were parsed a moment ago. If they were removed since, `hearth
         // apply` shows all of their text as new.
         let running = crate::config::setup::read_sources(&dirs, node.as_deref()).unwrap_or_default();
-        let deploy = DeployService::new(&config, running, &dirs, to_loop.clone(), requests_tx.clone());
+        let (readiness, worker) = ReadinessTester::new(&config, script_settings(&config, &dirs));
+        let deploy = DeployService::new(
+            &config,
+            running,
+            &dirs,
+            to_loop.clone(),
+            requests_tx.clone(),
+            (readiness.clone(), clients.clone()),
+        );
+        worker.spawn(deploy.clone(), to_loop.clone())?;
 
-        tokio::spawn(clients.clone().watch_availability(to_loop.clone(), dirs.state.clone(), dirs.run.clone()));
+        tokio::spawn(clients.clone().watch_availability(
+            to_loop.clone(),
+            readiness.clone(),
+            dirs.state.clone(),
+            dirs.run.clone(),
+        ));
         tokio::spawn(control::serve(listener, clients.clone(), to_loop.clone(), requests_tx));
         tokio::spawn(async {
             if let Err(error) = Reaper::immediate().run().await {
@@ -118,6 +134,7 @@ impl MainThread {
         Ok(MainThread {
             addresses: Addresses::start(script_settings(&config, &dirs), to_loop.clone(), &client_lists, lease_end)?,
             alerts,
+            readiness,
             hooks: Hooks::start(&dirs, &config, &script_settings(&config, &dirs), to_loop.clone()),
             checks: NodeChecks::new(
                 script_settings(&config, &dirs),
@@ -239,6 +256,9 @@ impl MainThread {
         match output {
             Output::StartOp(request) => {
                 self.addresses.on_operation(&request);
+                if request.action.activates_resource() {
+                    self.readiness.interrupt();
+                }
                 self.ops.start(request);
             }
             Output::CancelOp(id) => self.ops.cancel(id),
@@ -428,6 +448,7 @@ impl MainThread {
         self.alerts.reconfigure(&loaded.config.cluster.alerts, &script_settings(&loaded.config, &self.dirs));
         self.hooks.reconfigure(&loaded.config, &script_settings(&loaded.config, &self.dirs));
         self.checks.reconfigure(script_settings(&loaded.config, &self.dirs));
+        self.readiness.reconfigure(&loaded.config, script_settings(&loaded.config, &self.dirs));
         self.addresses.reconfigure(&loaded.config, script_settings(&loaded.config, &self.dirs));
         self.fence_metadata.retain_devices(&loaded.config.cluster.fencing.devices);
         self.ops.fence_tracker().retain_devices(&loaded.config.cluster.fencing.devices);
@@ -452,13 +473,15 @@ impl MainThread {
 
 /// Builds the resource agents with the script directories and environment of `config`.
 fn build_agents(config: &Config, dirs: &Directories, addresses: &Arc<AddressAgent>, to_loop: &LoopSender) -> Agents {
-    let to_loop = to_loop.clone();
+    let (to_loop, waits) = (to_loop.clone(), to_loop.clone());
     let on_exit = Arc::new(move |resource| to_loop.send_input(Input::ProcessExited { resource }));
     let agents =
         Agents::new(script_settings(config, dirs), addresses.clone()).with_mounts(&config.resources, &config.mounts);
     let is_native = !LocalEnvironment::new(&dirs.config).has_virtual_mac_script();
     let agents = if is_native { agents.with_virtual_macs(addresses.clone()) } else { agents };
-    agents.with_exit_callback(on_exit)
+    agents.with_exit_callback(on_exit).with_wait_callback(Box::new(move |id, reason| {
+        waits.send_input(Input::StartWaiting { resource: id.clone(), reason })
+    }))
 }
 
 /// Queries the fence agents for their recommended timeouts in the background, if the configuration uses those.

@@ -3,3 +3,4 @@
 mod monitors;
 pub(crate) mod node_checks;
 pub(crate) mod operations;
+pub(crate) mod readiness;

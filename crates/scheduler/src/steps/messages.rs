@@ -58,15 +58,36 @@ impl Planner<'_> {
             return reasons.join("; ");
         }
 
-        // After a failover, the loss matters most, even if the survivor is the preferred node.
+        // After a failover, the fault matters most, even if the survivor is the preferred node.
         let lost = candidates.iter().find_map(|candidate| {
             let loss = candidate.obstacle.as_ref().filter(|obstacle| obstacle.is_node_loss)?;
             Some(conditions::obstacle_reason(&candidate.node, &loss.text))
         });
+        let has_fault = |candidate: &&Candidate| match &candidate.obstacle {
+            Some(obstacle) => obstacle.is_fault(),
+            None => {
+                matches!(candidate.tier.deficit(chosen.tier), Some(TierDeficit::Pings { .. } | TierDeficit::Checks))
+            }
+        };
+        let faults: Vec<String> = candidates.iter().filter(has_fault).take(MAX_NAMED_NODES).map(describe).collect();
         match lost {
-            Some(lost) => format!("{}, and {lost}", conditions::preferred_reason()),
-            None => conditions::preferred_reason(),
+            Some(lost) if faults.len() == 1 => format!("{}, and {lost}", conditions::preferred_reason()),
+            _ if !faults.is_empty() => faults.join("; "),
+            _ => conditions::preferred_reason(),
         }
+    }
+
+    /// Returns the faults that keep other nodes from running an unassigned group of resources.crm. They explain a failover better
+    /// than the score of the remaining node does.
+    pub(super) fn fault_reason(&self, group: &GroupSpec, chosen: &NodeName) -> Option<String> {
+        if group.is_instance() || self.cluster_state.assignments.contains_key(&group.id) {
+            return None;
+        }
+        let others = self.nodes_with_obstacles(group).into_iter().filter(|candidate| candidate.node != *chosen);
+        let faults = others.filter_map(|other| {
+            Some(conditions::obstacle_reason(&other.node, &other.obstacle.filter(|obstacle| obstacle.is_fault())?.text))
+        });
+        Some(faults.take(MAX_NAMED_NODES).collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
     }
 
     fn quarantine_reason(&self, node: &NodeName) -> String {

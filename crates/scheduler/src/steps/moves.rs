@@ -133,7 +133,9 @@ impl Planner<'_> {
         {
             (Some(placement), _) => (Cause::Requested, placement.by.clone()),
             (None, Some(reason_and_cause)) => reason_and_cause,
-            (None, None) => (cause, self.score_preference_reason(target, node)),
+            (None, None) => {
+                (cause, self.fault_reason(group, node).unwrap_or_else(|| self.score_preference_reason(target, node)))
+            }
         };
         NodeChoice { node: node.clone(), cause, reason }
     }

@@ -85,7 +85,7 @@ fn observe_pacemaker(config: &Config, xml: &str) -> ObservedCluster {
 }
 
 fn compare_with_planner(config: &Config, observed: &ObservedCluster) -> anyhow::Result<Vec<String>> {
-    let predicted = hearth_dryrun::predict_owners(config, &observed.owners, &observed.attributes)
+    let predicted = hearth_forecast::dry_run::predict_owners(config, &observed.owners, &observed.attributes)
         .map_err(|rejection| anyhow::anyhow!("the planner refuses the configuration: {rejection}"))?;
 
     let describe = |(group, (real, chosen)): (&GroupSpec, (&Option<NodeName>, Option<NodeName>))| {

@@ -77,6 +77,12 @@ impl Connectivity {
         self.heartbeat_ports().chain(self.address_ports(held)).any(|port| port.carrier != Carrier::Down)
     }
 
+    /// Returns the heartbeat interfaces that have lost their carrier.
+    pub(crate) fn unplugged_interfaces(&self) -> Vec<String> {
+        let is_down = |name: &&String| self.ports.get(*name).is_some_and(|port| port.carrier == Carrier::Down);
+        self.path_interfaces.iter().filter(is_down).cloned().collect()
+    }
+
     /// Returns the number of heartbeat interfaces that have carrier.
     pub(crate) fn carrier_count(&self) -> u32 {
         self.heartbeat_ports().filter(|port| port.is_up()).count() as u32

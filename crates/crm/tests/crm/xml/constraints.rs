@@ -1,7 +1,7 @@
 //! Tests the forms of rules and constraints that a translation from XML produces.
 
 use hearth_crm::{CrmLevel, allows_start, read};
-use hearth_dryrun::Simulation;
+use hearth_forecast::dry_run::Simulation;
 
 const NODE_DEFINITIONS: &str = "node OAK attributes kernel=6.10 rack=1.0\nnode ash attributes kernel=6.9.0 rack=2\n";
 const RESOURCE_DEFINITIONS: &str = "primitive a Dummy\nprimitive b Dummy\n";

@@ -4,7 +4,7 @@
 mod constraints;
 
 use hearth_crm::{CrmLevel, read, translate_xml};
-use hearth_dryrun::Simulation;
+use hearth_forecast::dry_run::Simulation;
 use serde_json::Value;
 
 const SITE_XML: &str = include_str!("site.xml");

@@ -14,6 +14,7 @@ use super::conditions::ConditionTracker;
 use crate::messages::LoopSender;
 use crate::os::clock;
 use crate::persistence::vault;
+use crate::resources::readiness::ReadinessTester;
 use cause::{FailureCounts, OutageDiagnosis, OutageEvidence};
 use hearth_control::{
     AvailabilityView, FailoverView, GroupHealth, GroupView, OutageView, Reply, Request, RunState, Status,
@@ -47,6 +48,11 @@ impl ControlClients {
         self.state_changed.notify_one();
     }
 
+    /// Returns the time at which a group was last seen running on this node, in milliseconds since 1970.
+    pub(crate) fn last_ran_ms(&self, group: &str) -> Option<u64> {
+        self.availability.lock().unwrap_or_else(PoisonError::into_inner).groups.get(group)?.last_ran_ms
+    }
+
     /// Suspends observation while this node is catching up with the cluster after a freeze, or resumes it.
     pub(crate) fn set_paused(&self, is_paused: bool) {
         self.availability.lock().unwrap_or_else(PoisonError::into_inner).set_paused(is_paused);
@@ -77,6 +83,7 @@ impl ControlClients {
             let sentences: Vec<&str> =
                 [&*status.internal.service].into_iter().chain(details).chain([&*sentence]).collect();
             status.summary = sentences.join(" ");
+            status.last_failover = Some(sentence);
         }
     }
 
@@ -84,7 +91,13 @@ impl ControlClients {
     ///
     /// The status is requested only after an event or a timeout, because a permanent `Request::Watch` would keep the
     /// node from becoming idle.
-    pub(crate) async fn watch_availability(self, to_loop: LoopSender, state_dir: PathBuf, run_dir: PathBuf) {
+    pub(crate) async fn watch_availability(
+        self,
+        to_loop: LoopSender,
+        readiness: ReadinessTester,
+        state_dir: PathBuf,
+        run_dir: PathBuf,
+    ) {
         *self.availability.lock().unwrap_or_else(PoisonError::into_inner) = Availability::open(&state_dir);
         self.state_disk.directories.get_or_init(|| [state_dir.clone(), run_dir]);
         let (mut is_polling, mut conditions) = (false, ConditionTracker::default());
@@ -102,6 +115,7 @@ impl ControlClients {
             let Ok(Some((reply, _))) = response else { continue };
             let Reply::Status { status } = *reply else { continue };
 
+            readiness.observe(&status);
             conditions.observe(&status, clock::now()).into_iter().for_each(|alert| to_loop.send_input(alert));
             is_polling = has_unreachable_group(&status) || conditions.has_unconfirmed();
             if is_member(&status) {
@@ -152,7 +166,7 @@ fn has_unreachable_group(status: &Status) -> bool {
 
 /// Returns true if the local node is a member. Otherwise it knows nothing about the other nodes.
 fn is_member(status: &Status) -> bool {
-    status.nodes.iter().any(|node| node.local && node.online)
+    status.nodes.iter().any(|node| node.local && node.online) && !status.internal.awaits_admission
 }
 
 /// The availability history of one group, from the time when it first ran.
@@ -162,6 +176,9 @@ struct GroupHistory {
     since_ms: u64,
     /// The outages, oldest first. The last one may still be in progress.
     outages: Vec<Outage>,
+    /// The time at which the group was last seen running on this node, in milliseconds since the Unix epoch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    last_ran_ms: Option<u64>,
     /// The location at which this daemon last saw the group.
     #[serde(skip)]
     last_location: Option<Location>,
@@ -350,6 +367,9 @@ impl Availability {
                 Some(Location::Node(node)) => Some(node.clone()),
                 _ => None,
             };
+            if old_node.as_ref() == Some(&status.local) {
+                history.last_ran_ms = Some(now_ms);
+            }
             let diagnose = || evidence.diagnose(group, old_node.clone());
 
             // If the group had to be started after this node joined, it was down until then. The exception is a group

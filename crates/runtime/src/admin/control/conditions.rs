@@ -111,8 +111,12 @@ fn evaluate_conditions(status: &Status) -> Vec<(Condition, ConditionFinding)> {
 
 fn group_finding(status: &Status, group: &GroupView) -> ConditionFinding {
     let label = group.label();
+    // Maintenance keeps a new group from starting, but does not explain why a running one went down.
+    let has_run = || status.availability.iter().any(|history| history.group == group.id);
     match (group.health, &group.node) {
-        (Some(GroupHealth::Failed), _) if status.maintenance.is_empty() => {
+        // This node left while the group was running elsewhere. It may have been removed from the cluster since.
+        (_, Some(_)) if status.internal.has_left => ConditionFinding::Unknown,
+        (Some(GroupHealth::Failed), _) if status.maintenance.is_empty() || has_run() => {
             let state = if status.quorum { "is down" } else { "may be down" };
             ConditionFinding::Holds(format!("{label} {state}: {}.", group.reason.trim_end_matches('.')))
         }
@@ -178,6 +182,31 @@ mod tests {
         let sent = alert_texts(&[(0, &down), (10, &down), (20, &down), (21, &starting), (22, &up), (40, &up)]);
         assert_eq!(sent, ["shop is down: b is down.", "shop is running again, on a."]);
         assert_eq!(alert_texts(&[(0, &down), (9, &starting), (12, &down), (20, &up)]), [""; 0]);
+    }
+
+    #[test]
+    fn a_node_that_has_left_reports_no_outage_of_another_nodes_group() {
+        let mut down = sample_status("failed", "up", None);
+        down.internal.has_left = true;
+        assert_eq!(alert_texts(&[(0, &down), (10, &down)]), [""; 0]);
+    }
+
+    #[test]
+    fn maintenance_hides_only_a_group_that_has_never_run() {
+        let mut down = sample_status("failed", "up", None);
+        down.maintenance.push(hearth_control::MaintenanceView { scope: "a".into(), by: "root".into(), since_ms: 0 });
+        assert_eq!(alert_texts(&[(0, &down), (10, &down)]), [""; 0]);
+
+        let (group, outages) = ("ip".into(), Vec::new());
+        down.availability.push(hearth_control::AvailabilityView {
+            group,
+            since_ms: 0,
+            day: 1.0,
+            month: 1.0,
+            year: 1.0,
+            outages,
+        });
+        assert_eq!(alert_texts(&[(0, &down), (10, &down)]), ["shop is down: b is down."]);
     }
 
     #[test]

@@ -6,13 +6,14 @@ mod rpc;
 
 pub use rpc::receive_frames;
 
-use crate::admin::control::MainRequest;
+use crate::admin::control::{ControlClients, MainRequest};
 use crate::admin::reload::{ConfigEdit, ReloadJob, ReloadOutcome};
 use crate::admin::versions::edit::config_files;
 use crate::admin::versions::store::VersionStore;
 use crate::admin::versions::{referenced, variants};
 use crate::config::setup::Directories;
 use crate::messages::LoopSender;
+use crate::resources::readiness::ReadinessTester;
 use anyhow::{Context, anyhow, bail};
 use hearth_config::{Config, KeyMethod, Keys, Sources};
 use hearth_control::{ConfigFiles, FileOperation, FileResult, KeyStep, Progress};
@@ -36,6 +37,8 @@ struct DeployInner {
     rpc: Rpc,
     loop_sender: LoopSender,
     to_main: mpsc::Sender<MainRequest>,
+    readiness: ReadinessTester,
+    clients: ControlClients,
     state: Mutex<DeployState>,
     /// Held during an attempt to install a version, so that an older one cannot finish after a newer one.
     install_lock: tokio::sync::Mutex<()>,
@@ -62,6 +65,7 @@ impl DeployService {
         directories: &Directories,
         loop_sender: LoopSender,
         to_main: mpsc::Sender<MainRequest>,
+        (readiness, clients): (ReadinessTester, ControlClients),
     ) -> DeployService {
         let (store, rpc) = (VersionStore::new(&directories.state), Rpc::new(loop_sender.clone()));
         let (running_sources, nodes, keys) = (Arc::new(running), config.cluster.nodes.clone(), config.keys.clone());
@@ -83,6 +87,8 @@ impl DeployService {
             rpc,
             loop_sender,
             to_main,
+            readiness,
+            clients,
             state,
             install_lock,
         }));
@@ -195,6 +201,14 @@ impl DeployService {
                 Ok(FileResult::Keys { numbers: keys.keys.keys().copied().collect(), encrypts })
             }
             FileOperation::RotateKey(rotation, step) => self.rotate_key(rotation, step).await,
+            FileOperation::TestReadiness => {
+                let mut results = self.0.readiness.test_now().await?;
+                results.iter_mut().for_each(|result| result.last_ran_ms = self.0.clients.last_ran_ms(&result.group));
+                Ok(FileResult::Readiness(results))
+            }
+            FileOperation::OwnsPort(group, port) => {
+                Ok(FileResult::OwnsPort(self.0.readiness.owns_port(&group, port).await))
+            }
         }
     }
 

@@ -481,6 +481,9 @@ pub(crate) fn describe_changes(old: &Config, new: &Config, review: &ConfigReview
     let removed_paths = before.heartbeat_paths.iter().filter(|path| !after.heartbeat_paths.contains(path));
     changed.extend(removed_paths.map(|path| format!("ha.cf: {path} was removed")));
 
+    if old.readiness_tests != new.readiness_tests {
+        changed.push("haresources: ready::".to_owned());
+    }
     if old.hooks != new.hooks {
         changed.push("haresources: notify::".to_owned());
     }

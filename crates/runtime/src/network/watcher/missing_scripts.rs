@@ -5,7 +5,7 @@ use crate::config::files::LocalEnvironment;
 use crate::messages::LoopSender;
 use hearth_config::{Config, is_built_in};
 use hearth_controller::Input;
-use hearth_types::{GroupSpec, NodeName, ResourceId, ResourceKind, ResourceSpec};
+use hearth_types::{ResourceId, ResourceKind, ResourceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -47,17 +47,14 @@ impl MissingScripts {
 
 /// Returns the script resources of the groups that this node may run.
 fn needed_scripts(config: &Config) -> Vec<ResourceSpec> {
-    let (local, model) = (&config.cluster.local, &config.resources);
-    let is_keyword = |name: &NodeName| name.is_nobody() && !config.cluster.nodes.contains(name);
-    let may_run =
-        |group: &GroupSpec| group.preferred_nodes.contains(local) || !group.preferred_nodes.iter().any(is_keyword);
     let is_native = |resource: &ResourceSpec| {
         resource.is_check() || is_built_in(&resource.agent) || resource.virtual_mac().is_some()
     };
     let is_script = |resource: &ResourceSpec| matches!(resource.kind, ResourceKind::Script) && !is_native(resource);
 
-    let scripts = model.resources().filter(|(group, resource)| is_script(resource) && may_run(group));
-    scripts.filter(|_| !model.is_witness(local)).map(|(_, resource)| resource.clone()).collect()
+    let scripts =
+        config.resources.resources().filter(|(group, resource)| is_script(resource) && config.may_run_locally(group));
+    scripts.map(|(_, resource)| resource.clone()).collect()
 }
 
 fn find_missing_scripts(needed: &[ResourceSpec], system: &LocalEnvironment) -> BTreeSet<ResourceId> {

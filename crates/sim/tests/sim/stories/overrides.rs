@@ -101,12 +101,12 @@ fn setting_a_node_online_clears_no_failure() {
 
 /// Harm: a service that was stopped for a repair comes back with the next failover or reboot.
 #[test]
-fn a_disabled_member_and_its_successors_stay_stopped_without_a_fault() {
+fn a_disabled_member_and_its_successors_stay_stopped_and_degrade_the_health() {
     let mut cluster = start_pair();
     assert_reply(&mut cluster, resource_request(ResourceAction::Stop, "db"), "Done", "Stopped and disabled: db");
     assert_eq!(running_ids(&cluster, A), [IP]);
     cluster.run(ms(100));
-    cluster.assert_healthy();
+    assert!(cluster.status(B).health == "degraded" && cluster.status(B).summary.contains("only partly running on a"));
     assert!(cluster.status(B).summary.ends_with("db is disabled."), "{}", cluster.status(B).summary);
     assert_reply(&mut cluster, resource_request(ResourceAction::Start, "web"), "Refused", "resource start db");
 

@@ -1,7 +1,7 @@
 //! Builds the sentence about the latest failover for the summary of the status.
 
 use super::{Availability, DAY_MS, Outage};
-use hearth_control::{FailoverView, GroupView, RunState, Status};
+use hearth_control::{FailoverView, GroupView, Health, RunState, Status};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
@@ -69,12 +69,12 @@ impl Availability {
         };
 
         let when = format_time(latest.at_ms, status.wall_ms, &zone())?;
-        // The agent's reason can be long, so it is left out here if another sentence quotes it.
+        // The agent's reason can be long, so it is left out here if the fault is over, or if another sentence quotes it.
         let is_quoted = |reason: &str| status.summary.contains(reason);
         let cause = latest
             .cause
             .split_once(" (")
-            .filter(|(_, reason)| is_quoted(reason))
+            .filter(|(_, reason)| status.health == Health::Ok || is_quoted(reason))
             .map_or(latest.cause, |(cause, _)| cause);
         Some(format!("{subject} from {from}{to} {when} because {cause}."))
     }

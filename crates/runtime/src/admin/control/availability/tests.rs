@@ -379,3 +379,11 @@ fn an_instance_that_is_not_needed_keeps_its_history_and_gains_no_outage() {
     assert_eq!(view.since_ms, START_MS);
     assert_eq!(view.outages.iter().map(|outage| outage.took_ms).collect::<Vec<_>>(), [Some(HOUR_MS)]);
 }
+
+#[test]
+fn a_stored_history_keeps_the_time_at_which_a_group_last_ran_here() {
+    let stored = include_str!("../../../../../../tests/cargo/stored/availability-2.json").trim_end();
+    let history: Availability = serde_json::from_str(stored).unwrap();
+    assert_eq!(history.groups["shop"].last_ran_ms, Some(1_798_761_630_000));
+    assert_eq!(serde_json::to_string(&history).unwrap(), stored);
+}

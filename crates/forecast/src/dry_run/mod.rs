@@ -5,10 +5,6 @@
 //! A dry run connects [`ClusterState::apply`], the planner and one executor per node. It has no rules of its own about what starts or
 //! stops. It assumes that every operation succeeds and takes the same time, and that a running resource was
 //! started with the definition in the cluster state. It leaves out clone notifications, and fencing always succeeds at once.
-#![no_std]
-#![forbid(unsafe_code)]
-
-extern crate alloc;
 
 mod agents;
 mod cluster;
@@ -24,8 +20,7 @@ use hearth_model::graph::Management;
 use hearth_model::{CompiledModel, Rules};
 use hearth_scheduler::LiveView;
 use hearth_types::{
-    EpochName, FailurePolicy, GroupSpec, Incarnation, NEWEST_WIRE_VERSION, NodeIdentity, NodeName, OpAction, OpRequest,
-    ResourceId, ResourceSpec,
+    FailurePolicy, GroupSpec, Incarnation, NodeIdentity, NodeName, OpAction, OpRequest, ResourceId, ResourceSpec,
 };
 use serde::Deserialize;
 
@@ -64,18 +59,13 @@ impl From<StateReply> for InitialState {
 impl InitialState {
     /// Returns a new cluster in which these nodes are online and no resource is configured.
     pub fn empty(nodes: &[NodeName]) -> InitialState {
-        let founder = nodes.first().cloned().unwrap_or_else(|| NodeName::new("nobody"));
-        let mut state = ClusterState::new(EpochName { number: 1, founder, nonce: 0 }, Vec::new());
-        state.wire_version = NEWEST_WIRE_VERSION;
-
-        let configure = Entry::Configure { model: Default::default(), digest: 0, nodes: nodes.to_vec() };
+        let mut state = crate::preview::new_cluster_state(nodes, Vec::new(), Default::default());
         let admit = |(node, number): (&NodeName, u64)| Entry::Admit {
             node: node.clone(),
             identity: NodeIdentity(number),
             incarnation: Incarnation::default(),
         };
-        let entries = [configure].into_iter().chain(nodes.iter().zip(1..).map(admit));
-        for entry in entries {
+        for entry in nodes.iter().zip(1..).map(admit) {
             // Only the second admission of a repeated name is refused.
             let _ = state.apply(state.applied.next(), &entry);
         }

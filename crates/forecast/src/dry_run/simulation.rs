@@ -1,7 +1,7 @@
 //! A dry run of a new cluster, for `hearth simulate`: a first start, then lost nodes and failed monitors.
 
-use crate::cluster::VirtualCluster;
-use crate::{DryRunEvent, InitialState};
+use super::cluster::VirtualCluster;
+use super::{DryRunEvent, InitialState};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -212,7 +212,7 @@ impl Simulation {
 
     /// Returns the actions that followed the last event, in the order in which they began.
     pub fn steps(&self) -> Vec<AgentStep> {
-        let step = |call: &crate::AgentCall| AgentStep {
+        let step = |call: &super::AgentCall| AgentStep {
             action: call.action(),
             resource: call.resource().into(),
             node: self.node_spelling(&call.node),

@@ -1,7 +1,7 @@
 //! The loop that connects the cluster state, the planner and the executors, in virtual time.
 
-use crate::agents::ScriptedAgents;
-use crate::{AgentCall, CanReload, DryRunEvent, DryRunTrace, InitialState};
+use super::agents::ScriptedAgents;
+use super::{AgentCall, CanReload, DryRunEvent, DryRunTrace, InitialState};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -13,7 +13,7 @@ use hearth_executor::{Executor, ExecutorInput, ExecutorOutput, Permissions, Plan
 use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
 use hearth_scheduler::{IncrementalPlanner, LiveView, promotion_score};
 use hearth_types::{
-    Incarnation, Index, Instance, NodeName, OnFail, OpAction, OpRequest, OpResult, ResourceId, ResourceSpec, Timestamp,
+    Incarnation, Index, Instance, NodeName, OpAction, OpRequest, OpResult, ResourceId, ResourceSpec, Timestamp,
 };
 
 /// The duration of every operation.
@@ -315,10 +315,10 @@ impl<'a> VirtualCluster<'a> {
         false
     }
 
-    /// Fences each node on which an operation with `on-fail=fence` has failed.
+    /// Fences each node on which a start or monitor with `on-fail=fence` has failed.
     fn fence_after_failures(&mut self) {
-        let is_fatal = |(id, node, action): &&(ResourceId, NodeName, OpAction)| {
-            self.view.model.failure_policy.failure_response(id, *action) == OnFail::Fence
+        let is_fatal = |(id, node, _): &&(ResourceId, NodeName, OpAction)| {
+            self.cluster_state.has_fatal_failure(&self.view.model.failure_policy, id, node)
                 && self.cluster_state.is_admitted(node)
         };
         let nodes: BTreeSet<NodeName> =

@@ -1,10 +1,9 @@
 //! Tests that a cluster converges although promotion scores appear only while it is starting.
 
 use crate::host;
-use hearth_dryrun::{DryRunEvent, InitialState, dry_run};
 use hearth_forecast::HealthyPreview;
+use hearth_forecast::dry_run::{DryRunEvent, InitialState, dry_run};
 use hearth_types::NodeName;
-use std::collections::BTreeMap;
 
 /// Harm: each time the only instance reports its score, it is moved to another node.
 #[test]
@@ -30,6 +29,6 @@ fn the_preview_follows_a_chain_of_promotions_to_its_end() {
     let order = |number| format!("order o{number} Mandatory: c{}:promote c{number}:start\n", number - 1);
     let crm: String = (0..5).map(clone).chain((1..5).map(order)).collect();
     let config = host::parse_crm(&crm).config.expect("the configuration is valid");
-    let preview = HealthyPreview::offline(&config, BTreeMap::new()).with_nodes(&config.cluster.nodes).settled();
+    let preview = HealthyPreview::offline(&config).with_nodes(&config.cluster.nodes).settled();
     assert!(preview.node_of(&"c4:promoted".into()).is_some());
 }

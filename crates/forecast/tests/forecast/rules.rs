@@ -1,7 +1,7 @@
 //! Tests the placement rules with one small configuration each. rules.txt holds Pacemaker's result for each.
 
 use hearth_crm::{CrmLevel, read};
-use hearth_dryrun::{Instance, Simulation};
+use hearth_forecast::dry_run::{Instance, Simulation};
 use hearth_model::Role;
 
 /// Formats the placement in the notation of rules.txt.

@@ -1,7 +1,7 @@
 //! Node health and `clone-min` in dry runs.
 
 use crate::host;
-use hearth_dryrun::{DryRunEvent, InitialState, dry_run};
+use hearth_forecast::dry_run::{DryRunEvent, InitialState, dry_run};
 use hearth_types::NodeName;
 
 /// Loads each configuration in turn, and returns the actions after the last one.

@@ -5,7 +5,7 @@ use crate::host;
 use crate::seeds::seeds;
 use hearth_config::Diagnostic;
 use hearth_crm::{OptionContext, OptionRow, OptionSupport, OptionValues, option_rows};
-use hearth_dryrun::{DryRunEvent, InitialState, dry_run};
+use hearth_forecast::dry_run::{DryRunEvent, InitialState, dry_run};
 use hearth_types::NodeName;
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -111,7 +111,7 @@ fn every_combination_of_obeyed_options_converges() {
         let events = [load, crash, wait, wait, load];
         let trace = dry_run(&InitialState::empty(&nodes), &events, &|_, _| true).expect("the configuration is valid");
         if !trace.is_settled || trace.actions().any(|call| call.event == events.len() - 1) {
-            let describe = |call: &hearth_dryrun::AgentCall| {
+            let describe = |call: &hearth_forecast::dry_run::AgentCall| {
                 format!("{} {} {} {}", call.event, call.action(), call.resource(), call.node)
             };
             let actions: Vec<String> = trace.actions().take(40).map(describe).collect();

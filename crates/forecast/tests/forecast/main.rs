@@ -1,4 +1,4 @@
-//! The integration tests of `hearth-dryrun`.
+//! The integration tests of `hearth-forecast`.
 
 mod host;
 #[path = "../../../sim/tests/sim/seeds.rs"]
@@ -10,4 +10,5 @@ mod outline;
 mod pacemaker;
 mod placement;
 mod promotions;
+mod risks;
 mod rules;

@@ -5,7 +5,7 @@
 //! colocations through resources that are not running.
 
 use hearth_crm::{CrmLevel, read};
-use hearth_dryrun::Simulation;
+use hearth_forecast::dry_run::Simulation;
 use serde_json::Value;
 
 /// The number of the 300 cases that must match Pacemaker. Raise it whenever more of them do.

@@ -8,7 +8,7 @@ mod placement_examples;
 use crate::host;
 use hearth_config::{Config, Diagnostic, Fencing, Level};
 use hearth_crm::{OptionContext, OptionRow, OptionSupport, OptionValues, option_rows, translate_xml};
-use hearth_dryrun::{DryRunEvent, DryRunTrace, InitialState, dry_run};
+use hearth_forecast::dry_run::{DryRunEvent, DryRunTrace, InitialState, dry_run};
 use hearth_types::{FailurePolicy, NodeName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,8 +1,9 @@
 //! Dry runs from an empty cluster.
 
 use crate::host;
+use hearth_cib::{Entry, Report, ReportKind};
 use hearth_config::Config;
-use hearth_dryrun::{DryRunEvent, DryRunTrace, InitialState, dry_run};
+use hearth_forecast::dry_run::{DryRunEvent, DryRunTrace, InitialState, dry_run};
 use hearth_types::NodeName;
 use std::time::Duration;
 
@@ -109,4 +110,28 @@ fn trace_reports_when_management_resumes() {
             [DryRunEvent::Configure(&managed), DryRunEvent::Configure(&unmanaged), DryRunEvent::Configure(&managed)];
         assert!(!run_events(&events[..2]).resumes_management && run_events(&events).resumes_management, "{setting}");
     }
+}
+
+/// Harm: the plan fences a node for a stop that had to be forced long ago, and so announces moves that never happen.
+#[test]
+fn an_old_forced_stop_changes_no_plan() {
+    let config = parse_config("primitive web ocf:site:web\nlocation home web 100: a\n");
+    let mut initial = InitialState::empty(&config.cluster.nodes);
+    let report = Report {
+        node: "a".into(),
+        incarnation: Default::default(),
+        number: 1,
+        resource: "web".into(),
+        up_to_assignment: Default::default(),
+        kind: ReportKind::StopForced { message: "it ignored SIGTERM".into() },
+        wall_ms: None,
+    };
+    let (state, nodes) = (&mut initial.cluster_state, config.cluster.nodes.clone());
+    for entry in [Entry::Configure { model: config.resources.clone(), digest: 0, nodes }, Entry::Report(report)] {
+        state.apply(state.applied.next(), &entry).unwrap();
+    }
+    assert_eq!(state.failures.len(), 1);
+
+    let trace = dry_run(&initial, &[DryRunEvent::Configure(&config)], &|_, _| false).unwrap();
+    assert_eq!(actions_after_event(&trace, 0), "start web a");
 }

@@ -1,6 +1,6 @@
 //! Scripted agents: every action succeeds, and probes and monitors report the state that the actions have produced.
 
-use crate::CanReload;
+use super::CanReload;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;

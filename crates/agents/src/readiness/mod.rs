@@ -1,0 +1,108 @@
+//! Tests, without side effects, whether a resource would start on this node.
+//!
+//! A test fails only if it is sure. It reports [`ReadinessError::NotTested`] for anything that an earlier resource may provide.
+//! The tests block on file systems, so they need a thread of their own.
+
+mod files;
+mod network;
+mod ports;
+
+pub use ports::{is_port_taken, owns_port};
+
+use crate::check::{attempt_check, run_command};
+use crate::driver::Driver;
+use crate::process::ProcessResult;
+use crate::script::{self, Scripts};
+use hearth_net::NetworkSnapshot;
+use hearth_types::resource::check::HealthCheck;
+use hearth_types::{Readiness, ReadinessError, ResourceSpec};
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The time limit of a test that runs a program or waits for a server.
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The state of this node, and the ways in which it will differ when the tested resource starts.
+#[derive(Clone, Copy)]
+pub struct ReadinessContext<'a> {
+    /// The locations and the environment of scripts.
+    pub scripts: &'a Scripts,
+    /// The interfaces and addresses of this node.
+    pub network: &'a NetworkSnapshot,
+    /// The mount points of the cluster's file systems that are not mounted here.
+    pub absent_mounts: &'a [PathBuf],
+    /// The cluster's virtual IPs.
+    pub virtual_ips: &'a [IpAddr],
+    /// True if a script starts first, which may create a device, an interface or a directory.
+    pub follows_script: bool,
+}
+
+impl ReadinessContext<'_> {
+    /// Runs the test of a resource's driver. Returns what it has verified.
+    ///
+    /// # Errors
+    /// The test has failed, or cannot tell.
+    pub async fn test_resource(&self, spec: &ResourceSpec) -> Readiness<&'static str> {
+        match Driver::for_resource(spec) {
+            Driver::Address(address) => self.test_address(address).map(|()| "its interface is usable"),
+            Driver::VirtualMac(mac) => self.test_interface(&mac.parent).map(|()| "its parent interface exists"),
+            Driver::Filesystem(mount) => {
+                crate::filesystem::test_mount(self, &mount).await.map(|()| "its source and mount point are usable")
+            }
+            Driver::Balance(_) => Err(ReadinessError::NotTested("`hearth check` validates its file".into())),
+            Driver::Check => match HealthCheck::parse(&spec.args) {
+                Ok(HealthCheck::Command { program, .. }) => {
+                    self.test_program(program).map(|()| "its program is installed")
+                }
+                Ok(HealthCheck::Carrier(name)) => self.test_interface(name).map(|()| "its interface exists"),
+                _ => Err(ReadinessError::NotTested("it needs the running service".into())),
+            },
+            Driver::Script => script::test_agent(self, spec).await,
+        }
+    }
+
+    /// Runs a service's own test, such as `ready::nginx::-t`.
+    ///
+    /// # Errors
+    /// The test has failed, or cannot tell.
+    pub async fn test_service(&self, token: &str) -> Readiness {
+        let args = HealthCheck::parse_arguments(token);
+        let failed = |error: anyhow::Error| ReadinessError::Failed(format!("{error:#}"));
+        match HealthCheck::parse(&args).map_err(|(reason, _)| ReadinessError::Failed(reason))? {
+            HealthCheck::Command { program, args } => {
+                self.test_program(program)?;
+                let (finished, result) =
+                    run_command(self.scripts, program, args, TEST_TIMEOUT).await.map_err(failed)?;
+                result.map_err(|error| self.excuse(&finished).unwrap_or_else(|| failed(error)))
+            }
+            check => attempt_check(self.scripts, &check, TEST_TIMEOUT).await.map_err(failed),
+        }
+    }
+
+    /// Returns why a failure proves nothing, if the output blames a file or an address that only the owner has.
+    pub(crate) fn excuse(&self, finished: &ProcessResult) -> Option<ReadinessError> {
+        // Whatever else is wrong, Apache warns about a missing DocumentRoot, and PostgreSQL skips a file in its data directory.
+        let is_remark = |line: &str| ["warn", "skipping"].iter().any(|word| line.to_lowercase().contains(word));
+        let mut lines = finished.output.lines().filter(|line| !is_remark(line));
+        lines.find_map(|line| {
+            let mut words =
+                line.split(|character: char| character.is_whitespace() || "\"'`=,;()[]<>".contains(character));
+            if !line.contains("Cannot assign requested address") {
+                return words.find_map(|word| self.require_visible(word.trim_end_matches([':', '.']).as_ref()).err());
+            }
+            let mut addresses =
+                words.filter_map(|word| word.parse().ok().or_else(|| word.rsplit_once(':')?.0.parse().ok()));
+            let ip: IpAddr = addresses.find(|ip| self.virtual_ips.contains(ip))?;
+            Some(ReadinessError::NotTested(format!("it found no error until it needed the address {ip}")))
+        })
+    }
+
+    /// Returns the error for a missing object that a script could create.
+    pub(crate) fn missing_unless_created(&self, reason: String) -> ReadinessError {
+        match self.follows_script {
+            true => ReadinessError::NotTested(format!("{reason}, but an earlier resource may provide it")),
+            false => ReadinessError::Failed(reason),
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Readiness tests: faults that they must find, and healthy backup nodes for which they must not fail.
+
+use crate::support::*;
+use hearth_agents::readiness::{ReadinessContext, is_port_taken};
+use hearth_net::NetworkSnapshot;
+use hearth_types::ReadinessError::{Failed, NotTested};
+use hearth_types::{OpAction, Readiness};
+use std::os::unix::fs::{PermissionsExt, symlink};
+
+/// Runs `test` on a node that lacks the mount `shared` and the address 192.0.2.50.
+async fn on_backup<T>(site: &TestSite, test: impl AsyncFnOnce(ReadinessContext<'_>) -> Readiness<T>) -> Readiness<T> {
+    let (network, absent_mounts, virtual_ips) =
+        (&NetworkSnapshot::default(), &[site.file("shared")], &[[192, 0, 2, 50].into()]);
+    test(ReadinessContext { scripts: &site.scripts, network, absent_mounts, virtual_ips, follows_script: false }).await
+}
+
+#[tokio::test]
+async fn a_program_that_cannot_run_is_found() {
+    let site = TestSite::new();
+    let program = site.file("program");
+    for (text, mode, fault) in [
+        ("#!/bin/sh -e\n", 0o755, None),
+        ("#!/usr/bin/env sh\n", 0o755, None),
+        ("true\n", 0o755, None),
+        ("#!/bin/sh\n", 0o644, Some("not executable")),
+        ("#!/bin/sh\r\n", 0o755, Some("Windows line endings")),
+        ("#!/usr/bin/env python1\n", 0o755, Some("python1 is not installed")),
+    ] {
+        std::fs::write(&program, text).unwrap();
+        std::fs::set_permissions(&program, PermissionsExt::from_mode(mode)).unwrap();
+        match (on_backup(&site, async |context| context.test_program(&program)).await, fault) {
+            (Err(Failed(reason)), Some(fault)) => assert!(reason.contains(fault), "{reason}"),
+            (result, fault) => assert_eq!((result, fault), (Ok(()), None)),
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_the_shared_disk_and_the_virtual_ip_excuse_a_failure() {
+    let site = TestSite::new();
+    symlink("shared/etc", site.file("linked")).unwrap();
+    symlink("loop", site.file("loop")).unwrap();
+    let path = |name| site.file(name).display().to_string();
+    for (output, is_excused) in [
+        (format!("open() \"{}/nginx.conf\" failed", path("linked")), true),
+        (format!("open() \"{}/nginx.conf\" failed", path("shared2")), false),
+        (format!("open() \"{}/nginx.conf\" failed", path("loop")), false),
+        (format!("Warning: DocumentRoot [{}/www] does not exist\nSyntax error", path("shared")), false),
+        ("bind() to 192.0.2.50:80 failed (99: Cannot assign requested address)".into(), true),
+        ("bind() to 192.0.2.5:80 failed (99: Cannot assign requested address)".into(), false),
+    ] {
+        let token = format!("ready::sh::-c::echo '{output}'; exit 1");
+        let error = on_backup(&site, async |context| context.test_service(&token).await).await.unwrap_err();
+        assert_eq!(matches!(error, NotTested(_)), is_excused, "{output}: {error:?}");
+    }
+}
+
+/// Harm: a script that restarts its service for any argument is called on the backup node.
+#[tokio::test]
+async fn a_script_is_tested_without_being_called() {
+    let site = TestSite::new();
+    site.write_script("sloppy", r#": >"$SITE/called" # validate-all"#);
+    let spec = heartbeat_request(OpAction::Start, "sloppy", &[]).resource;
+    assert!(on_backup(&site, async |context| context.test_resource(&spec).await).await.is_ok());
+    assert!(!site.file("called").exists());
+}
+
+#[test]
+fn a_listener_takes_the_port_only_for_its_address() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    assert!(is_port_taken(address.ip(), address.port()));
+    assert!(!is_port_taken([127, 0, 0, 2].into(), address.port()));
+}

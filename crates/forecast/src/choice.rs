@@ -1,0 +1,59 @@
+//! Distinguishes the groups that the operator has tied to one node from those that only lack a healthy backup.
+//!
+//! Only the configuration counts as a choice. An attribute that an agent sets and a ban that a command has left behind do not.
+
+use crate::{ForecastInputs, HealthyPreview};
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use hearth_model::{CompiledModel, Constraint, LocationPreference, Model, Rule, RuleScore, Rules, Score};
+use hearth_types::{GroupId, GroupSpec, NodeName};
+
+/// The prefix of the constraints that `crm_resource --ban` and `pcs resource ban` add.
+const BAN_PREFIX: &str = "cli-ban-";
+
+impl ForecastInputs<'_> {
+    /// Returns the groups that could not run without `lost`, even if all other nodes were healthy.
+    pub(crate) fn groups_confined_to(&self, lost: &NodeName) -> BTreeSet<GroupId> {
+        let (state, model) = (self.cluster_state, &self.view.model);
+        let model = CompiledModel::new(
+            Rules::new(lasting_choices(model.rules.scored_model()), 0),
+            model.failure_policy.clone(),
+        );
+        let others = state.node_order.iter().filter(|node| *node != lost);
+        let healthy = HealthyPreview::new(self.settings, &state.model, model).with_nodes(others).settled();
+
+        let is_served =
+            |group: &&GroupSpec| healthy.running_members(group) >= state.included_members(group).len().max(1);
+        let (served, others): (Vec<_>, Vec<_>) = state.model.groups.iter().partition(is_served);
+        let served_roles: BTreeSet<_> = served.iter().filter_map(|group| group.clone_role()).collect();
+        let confined =
+            others.into_iter().filter(|group| group.clone_role().is_none_or(|role| !served_roles.contains(&role)));
+        confined.map(|group| group.id.clone()).collect()
+    }
+}
+
+/// Returns `model` without the bans of commands, with every resource managed, and with the best result for each rule on a
+/// reported attribute.
+fn lasting_choices(model: &Model) -> Model {
+    let mut lasting = model.clone();
+    lasting.constraints.retain_mut(|constraint| {
+        let Constraint::Location(location) = constraint else { return true };
+        location.preferences.retain_mut(|preference| match preference {
+            LocationPreference::Rule(rule) if model.needs_reported_attribute(rule) => {
+                let is_penalty = matches!(rule.score, RuleScore::Score(score) if score.value() < 0);
+                *rule = Rule { role: rule.role, score: RuleScore::Score(Score::new(0)), any: false, tests: Vec::new() };
+                !is_penalty
+            }
+            _ => true,
+        });
+        !location.id.text.starts_with(BAN_PREFIX)
+    });
+
+    for unit in &mut lasting.units {
+        let collectives = unit.group.iter_mut().chain(&mut unit.clone).map(|collective| &mut collective.meta);
+        for meta in collectives.chain(unit.members.iter_mut().map(|member| &mut member.meta)) {
+            (meta.managed, meta.maintenance) = (Some(true), Some(false));
+        }
+    }
+    lasting
+}

@@ -1,0 +1,29 @@
+//! The difference between a risk that the operator has chosen and one that a fault causes.
+
+use crate::host;
+use hearth_forecast::{HealthyPreview, Risk};
+
+/// Returns the risk of a resource on node a, if an agent has set this attribute on node b.
+fn risk_with(constraint: &str, (name, value): (&str, &str)) -> Option<Risk> {
+    let config = host::parse_crm(&format!("primitive web ocf:site:web\n{constraint}\n")).config.unwrap();
+    let [a, b] = &config.cluster.nodes[..] else { panic!("not a pair") };
+    let preview = HealthyPreview::offline(&config).with_nodes([a]).settled();
+    let forecast = preview.assuming([(name.into(), value.into())].into()).with_nodes([b]).forecast();
+    forecast.groups[0][0].risk.clone()
+}
+
+#[test]
+fn only_a_written_limit_counts_as_a_choice() {
+    let (health, old_data) =
+        ("property node-health-strategy=migrate-on-red", "location fresh web rule -inf: old-data eq yes");
+    for (constraint, attribute, risk) in [
+        (health, ("#health-disk", "green"), None),
+        (health, ("#health-disk", "red"), Some(Risk::Constraints)),
+        (old_data, ("old-data", "yes"), Some(Risk::Constraints)),
+        ("location cli-ban-web-on-b web -inf: b", ("unused", "1"), Some(Risk::Constraints)),
+        ("location never web -inf: b", ("unused", "1"), Some(Risk::Confined)),
+        ("location only web rule -inf: #uname ne a", ("unused", "1"), Some(Risk::Confined)),
+    ] {
+        assert_eq!(risk_with(constraint, attribute), risk, "{constraint}");
+    }
+}

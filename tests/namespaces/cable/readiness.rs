@@ -1,0 +1,131 @@
+//! Tests that a broken backup node degrades the status, and that this prevents no failover.
+
+use crate::testbed::{ECHO_PORT, Testbed};
+use hearth_control::Status;
+use hearth_lab::{ConfigFiles, Direction, Net};
+
+/// A service that cannot start while `/run/broken` exists.
+const SERVICE: &str = "#!/bin/sh\ncase $1 in\nstart) [ ! -e /run/broken ] && touch /run/app ;;\nstop) rm -f /run/app ;;\n\
+    status) [ -e /run/app ] && echo running || echo stopped ;;\nesac\n";
+/// A test that fails while `/run/typo` exists.
+const TEST: &str = "#!/bin/sh\n[ ! -e /run/typo ] || { echo 'error: unknown directive' >&2; exit 1; }\n";
+
+fn start_pair(members: &str, ha_cf: &str) -> Testbed {
+    let mut files = ConfigFiles {
+        haresources: format!("a name::shop 10.77.0.50/24/eth0 {members}\n"),
+        scripts: vec![("app".into(), SERVICE.into()), ("configtest".into(), TEST.into())],
+        ..ConfigFiles::default()
+    };
+    files.ha_cf += ha_cf;
+    Testbed::new_pair(files, ECHO_PORT).start_all()
+}
+
+fn run_on(testbed: &Testbed, node: &str, command: &str) {
+    testbed.cluster.lab.host(node).unwrap().run(&["sh", "-c", command]).unwrap();
+}
+
+fn assert_command(testbed: &Testbed, command: &str, code: i32, text: &str) {
+    let output = testbed.cluster.run_hearth("a", &command.split(' ').collect::<Vec<_>>()).unwrap();
+    let printed = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
+    assert!(output.status.code() == Some(code) && printed.contains(text), "{command}: {}: {printed}", output.status);
+}
+
+fn wait_for_warning(testbed: &Testbed, text: &str) -> Status {
+    let has_warning = |status: &Status| status.health == "degraded" && status.summary.contains(text);
+    testbed.wait_for_status("b", text, has_warning);
+    testbed.wait_for_status("a", text, has_warning)
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_failing_test_warns_and_guards_moves_but_prevents_no_failover() {
+    let mut testbed = start_pair("app ready::/mnt/ha.d/resource.d/configtest", "");
+    assert_command(&testbed, "drill --dry-run", 0, "shop on b");
+    run_on(&testbed, "b", "touch /run/typo");
+    assert_command(&testbed, "drill --dry-run", 1, "unknown directive");
+    assert_eq!(wait_for_warning(&testbed, "b is not ready").groups[0].standbys, Some(Vec::new()));
+    for command in ["move shop b", "move shop", "node standby a"] {
+        assert_command(&testbed, command, 2, "unknown directive");
+    }
+
+    testbed.cluster.lab.freeze("a").unwrap();
+    let cut_at = testbed.cluster.lab.power_off("a").unwrap();
+    testbed.wait_until_served_by("b", cut_at);
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_failed_start_outlasts_its_expiry_until_it_is_cleared_or_a_start_succeeds() {
+    let testbed = start_pair("app", "failure_timeout 2s\n");
+    for remedy in ["clear app", "move shop b"] {
+        run_on(&testbed, "b", "touch /run/broken");
+        assert_command(&testbed, "move shop b", 2, "app");
+        assert_eq!(wait_for_warning(&testbed, "the last start of app on b failed").failures, []);
+        assert_command(&testbed, "drill --dry-run", 1, "its last start here failed");
+
+        run_on(&testbed, "b", "rm /run/broken");
+        assert_command(&testbed, remedy, 0, "");
+        testbed.wait_for_status("a", remedy, |status| status.health == "ok" && status.is_node_ready("b"));
+    }
+    assert_command(&testbed, "drill --dry-run", 0, "shop on a (last ran there");
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_backup_that_does_not_reach_the_service_network_is_not_ready() {
+    let testbed = start_pair("app", "");
+    assert_command(&testbed, "drill --dry-run", 0, "its interface reaches the owner");
+    testbed.cluster.lab.drop_packets("b", &[Net::Service], &[Direction::In, Direction::Out]).unwrap();
+    assert_command(&testbed, "drill --dry-run", 1, "10.77.0.50 does not answer on eth0");
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_headline_shows_a_stopped_member_and_the_response_of_a_starting_check() {
+    let testbed = start_pair("app check::/mnt/ha.d/resource.d/configtest", "");
+    assert_command(&testbed, "resource stop app", 0, "");
+    wait_for_warning(&testbed, "shop is only partly running on a. app is disabled.");
+
+    run_on(&testbed, "a", "touch /run/typo");
+    assert_command(&testbed, "resource start app --no-wait", 0, "");
+    assert_eq!(wait_for_warning(&testbed, "unknown directive").failures, []);
+    run_on(&testbed, "a", "rm /run/typo");
+    testbed.wait_until_settled("a");
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_preferred_check_that_fails_on_every_node_degrades_the_health() {
+    let testbed = start_pair("prefers::/mnt/ha.d/resource.d/configtest", "");
+    ["b", "a"].into_iter().for_each(|node| run_on(&testbed, node, "touch /run/typo"));
+    wait_for_warning(&testbed, "of shop is failing on");
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_reboot_of_the_backup_is_no_outage() {
+    let mut testbed = start_pair("app", "");
+    for _ in 0..2 {
+        assert_command(&testbed, "drill --dry-run", 0, "shop on b");
+        testbed.cluster.lab.power_off("b").unwrap();
+        testbed.wait_for_status("a", "b is lost", |status| status.quorum && !status.nodes[1].online);
+        testbed.cluster.lab.power_on("b").unwrap();
+        testbed.cluster.start("b").unwrap();
+        let status = testbed.wait_for_status("b", "b has joined", |status| status.health == "ok");
+        assert_eq!(status.availability[0].outages, []);
+    }
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_absence_of_the_backup_node_is_no_outage() {
+    let mut testbed = start_pair("app", "");
+    let is_saved =
+        |_: &Status| testbed.cluster.lab.host("b").unwrap().run(&["grep", "since_ms", "/mnt/state/served"]).is_ok();
+    testbed.wait_for_status("b", "the history is saved", is_saved);
+    testbed.run_command("b", &["stop"]);
+    testbed.wait_for_status("a", "b has left", |status| !status.is_node_ready("b"));
+    testbed.cluster.start("b").unwrap();
+    let status = testbed.wait_for_status("b", "b has joined", |status| status.health == "ok");
+    assert_eq!(status.availability[0].outages, []);
+}
