@@ -13,6 +13,7 @@
 mod body;
 mod clients;
 mod daemon;
+mod diagram;
 mod exposition;
 mod failover;
 mod fleet;

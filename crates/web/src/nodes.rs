@@ -1,7 +1,9 @@
 //! Renders a card for each node, with the heartbeat paths from the local node.
 
+use crate::diagram::cluster_diagram;
 use crate::html::{Html, tone_class};
-use hearth_control::{LinkState, NodeState, NodeView, RunState, Status};
+use hearth_control::{NodeState, NodeView, RunState, Status, UNREADY_PREFIX};
+use hearth_display::Tone;
 use hearth_display::clock::format_duration_ms;
 use hearth_display::labels::{link_label, node_label};
 use hearth_display::status::format_count;
@@ -9,7 +11,9 @@ use hearth_display::status::format_count;
 /// Returns the section with all nodes.
 pub(super) fn nodes_section(status: &Status) -> Html {
     let mut html = Html::default();
-    html.raw("<section id=nodes aria-labelledby=nodes-title><h2 id=nodes-title>Nodes</h2><ul class=cards>");
+    html.raw("<section id=nodes aria-labelledby=nodes-title><h2 id=nodes-title>Nodes</h2>")
+        .fragment(&cluster_diagram(status))
+        .raw("<ul class=cards>");
     for node in &status.nodes {
         html.fragment(&node_card(status, node));
     }
@@ -39,10 +43,14 @@ fn node_card(status: &Status, node: &NodeView) -> Html {
         html.raw("<p class=note>").text(reason).raw("</p>");
     }
 
+    for (_, reason) in status.prefixed_attributes(&node.name, UNREADY_PREFIX) {
+        html.raw("<p class=note>").text(reason).raw("</p>");
+    }
+
     html.raw("<ul class=rows aria-label=\"Heartbeat paths\">");
     // The local node lists its interfaces, which matter only when one has failed.
-    for link in node.links.iter().filter(|link| !node.local || link.state != LinkState::Up) {
-        let (tone, state) = link_label(node, link);
+    for link in node.links.iter().filter(|link| !node.local || link_label(status, node, link).0 != Tone::Good) {
+        let (tone, state) = link_label(status, node, link);
         html.raw("<li class=").raw(tone_class(tone)).raw("><span>").text(&link.name);
         html.raw("</span> <span class=state>").text(state).raw("</span></li>");
     }

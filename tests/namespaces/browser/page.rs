@@ -40,6 +40,8 @@ fn a_healthy_pair_and_its_failover_fit_one_screen() {
     pair.cut_power("web1");
     expect_card(&browser, "shop", "running on web2 .* nginx running");
     expect_card(&browser, "web1", "offline");
+    expect_drawn_node(&browser, "web1", ("bad", 2), "web1: offline; no groups.");
+    expect_drawn_node(&browser, "web2", ("good", 0), "web2: online; shop, mail.");
     browser.wait_until("document.querySelector('.moves li')?.innerText.includes('shop failed over to web2 in')");
     browser.wait_until(
         "['detect', 'fence', 'start'].every((it) => document.querySelector(`.moves rect.${it}`).getBoundingClientRect().width > 3)",
@@ -87,4 +89,40 @@ fn the_timeline_is_filtered_and_keeps_its_filter_across_updates() {
     pair.cluster.run_command("web1", &["resource", "stop", "postfix"]).unwrap();
     expect_events("rows.length > 0 && rows.every((it) => it.innerText.includes('resource stop'))");
     browser.wait_until("document.activeElement.id == 'search' && document.getElementById('level-all').checked");
+}
+
+/// Waits until the diagram shows a node in this tone, with this number of broken cables, and describes it with `text`.
+fn expect_drawn_node(browser: &Browser, node: &str, (tone, broken_cables): (&str, usize), text: &str) {
+    let drawn = format!("#diagram [data-node={node}]");
+    browser.wait_until(&format!(
+        "document.querySelector('{drawn} > g.{tone} rect')?.getBoundingClientRect().width > 100 \
+         && document.querySelectorAll('{drawn} .cable.bad').length == {broken_cables} \
+         && document.getElementById('diagram').ariaLabel.includes({text:?})"
+    ));
+}
+
+#[test]
+#[ignore = "needs Chromium: ./run browser"]
+fn a_pulled_cable_is_drawn_on_the_node_that_has_lost_it() {
+    for (unplugged, other) in [("web2", "web1"), ("web1", "web2")] {
+        let pair = WebPair::start(FENCING_CONFIG);
+        let browser = open_page(&pair);
+        pair.cluster.lab.pull_cables(unplugged, &[hearth_lab::Net::Service]).unwrap();
+        expect_drawn_node(&browser, unplugged, ("bad", 1), &format!("{unplugged} is cut off from eth0"));
+        expect_drawn_node(&browser, other, ("good", 0), &format!("{other}: online; shop, mail."));
+        browser.wait_until("!document.querySelector('#nodes .cards > .good .bad')");
+        expect_one_screen(&browser, &format!("cable-of-{unplugged}"));
+    }
+}
+
+#[test]
+#[ignore = "needs Chromium: ./run browser"]
+fn an_unready_backup_is_drawn_with_its_reason() {
+    let pair = WebPair::start(FENCING_CONFIG);
+    let browser = open_page(&pair);
+    pair.run("web2", &["sed", "-i", "s/$/\\r/", "/mnt/ha.d/resource.d/nginx"]);
+    expect_drawn_node(&browser, "web2", ("warn", 0), "web2: online, not ready; mail.");
+    expect_drawn_node(&browser, "web1", ("good", 0), "web1: online; shop.");
+    expect_card(&browser, "web2", "has Windows line endings");
+    expect_one_screen(&browser, "unready");
 }
