@@ -59,6 +59,21 @@ impl Config {
         !self.resources.is_witness(local) && (!is_closed || nodes.contains(local))
     }
 
+    /// Returns the groups that this node may run, without those that a location constraint bans from it by name, or for which it
+    /// must not call the agents.
+    pub fn permitted_groups(&self) -> impl Iterator<Item = &hearth_types::GroupSpec> {
+        let local = &self.cluster.local;
+        let banned = self.model.rules.scored_model().resources_banned_from(local.as_str());
+        self.resources.groups.iter().filter(move |group| {
+            self.may_run_locally(group)
+                && !banned.contains(group.id.as_str())
+                && group
+                    .resources
+                    .iter()
+                    .all(|spec| !banned.contains(spec.id.as_str()) && self.model.graph.is_probed_on(spec, local))
+        })
+    }
+
     /// Returns the name of a group for messages: its alias (`name::`), or else its id.
     pub fn group_label<'a>(&'a self, group: &'a hearth_types::GroupId) -> &'a str {
         self.names.get(group).map_or(group.as_str(), String::as_str)

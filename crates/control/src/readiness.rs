@@ -30,7 +30,7 @@ pub struct ReadinessTest {
     pub subject: String,
     /// The outcome.
     pub result: TestResult,
-    /// What was verified, or why the test has not passed.
+    /// The verified fact, or the reason why the test has not passed.
     pub text: String,
 }
 

@@ -32,6 +32,20 @@ pub fn built_in_attribute<'a>(node: &'a str, name: &str) -> Option<&'a str> {
 }
 
 impl crate::Model {
+    /// Returns the resources whose location constraints give `node` the score `-inf` by its name.
+    pub fn resources_banned_from(&self, node: &str) -> alloc::collections::BTreeSet<&str> {
+        let is_ban = |preference: &crate::LocationPreference| matches!(preference, crate::LocationPreference::Node(score, name) if *score == crate::Score::NEVER && name.text.eq_ignore_ascii_case(node));
+        let banned = self.constraints.iter().flat_map(|constraint| match constraint {
+            crate::Constraint::Location(location)
+                if location.role.is_none() && location.preferences.iter().any(is_ban) =>
+            {
+                &location.resources[..]
+            }
+            _ => &[],
+        });
+        banned.map(|name| name.text.as_str()).collect()
+    }
+
     /// Returns true if a rule uses an attribute that only an agent can set, because no `node` line does.
     pub fn needs_reported_attribute(&self, rule: &Rule) -> bool {
         let is_reported = |name: &str| {

@@ -119,7 +119,7 @@ fn a_reboot_of_the_backup_is_no_outage() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_absence_of_the_backup_node_is_no_outage() {
-    let mut testbed = start_pair("app", "");
+    let testbed = start_pair("app", "");
     let is_saved =
         |_: &Status| testbed.cluster.lab.host("b").unwrap().run(&["grep", "since_ms", "/mnt/state/served"]).is_ok();
     testbed.wait_for_status("b", "the history is saved", is_saved);
@@ -128,4 +128,21 @@ fn the_absence_of_the_backup_node_is_no_outage() {
     testbed.cluster.start("b").unwrap();
     let status = testbed.wait_for_status("b", "b has joined", |status| status.health == "ok");
     assert_eq!(status.availability[0].outages, []);
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_node_does_not_test_a_resource_that_it_must_leave_alone() {
+    for (location, code) in [("-inf: b", 0), ("resource-discovery=exclusive 0: a", 0), ("-100: b", 1)] {
+        let crm = format!(
+            "primitive extra IPaddr2 params ip=10.77.0.51 meta hearth-ready=/bin/false\nlocation home extra {location}\n"
+        );
+        let files = ConfigFiles {
+            haresources: "a name::shop 10.77.0.50/24/eth0\n".into(),
+            crm: Some(crm),
+            ..ConfigFiles::default()
+        };
+        let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
+        assert_command(&testbed, "drill --dry-run", code, "shop on b");
+    }
 }

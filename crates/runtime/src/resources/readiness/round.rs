@@ -16,7 +16,8 @@ use std::path::PathBuf;
 /// Tests each group that is running on another node and could move to this one.
 pub(super) async fn test_groups(inputs: &TestInputs, peers: &DeployService) -> Vec<GroupReadiness> {
     let config = &*inputs.config;
-    let groups = config.resources.groups.iter().filter(|group| may_move_here(config, group));
+    // The instances of a clone are monitored instead.
+    let groups = config.permitted_groups().filter(|group| group.clone_role().is_none());
     let groups: Vec<_> = groups.filter_map(|group| Some((group, inputs.remote_groups.get(&group.id)?))).collect();
     if groups.is_empty() {
         return Vec::new();
@@ -50,11 +51,6 @@ pub(super) async fn test_groups(inputs: &TestInputs, peers: &DeployService) -> V
         results.push(GroupReadiness { group: group.id.to_string(), last_ran_ms: None, tests });
     }
     results
-}
-
-/// Returns false for a group that this node never runs, and for a clone, whose instances are monitored instead.
-fn may_move_here(config: &Config, group: &GroupSpec) -> bool {
-    config.may_run_locally(group) && group.clone_role().is_none()
 }
 
 /// Returns true for a resource that runs a program of the site.
