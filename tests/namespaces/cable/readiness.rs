@@ -118,13 +118,13 @@ fn a_reboot_of_the_backup_is_no_outage() {
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_absence_of_the_backup_node_is_no_outage() {
+fn a_clean_restart_of_the_backup_is_no_outage() {
     let testbed = start_pair("app", "");
     let is_saved =
         |_: &Status| testbed.cluster.lab.host("b").unwrap().run(&["grep", "since_ms", "/mnt/state/served"]).is_ok();
     testbed.wait_for_status("b", "the history is saved", is_saved);
     testbed.run_command("b", &["stop"]);
-    testbed.wait_for_status("a", "b has left", |status| !status.is_node_ready("b"));
+    testbed.wait_for_status("a", "b has left", |status| !status.nodes[1].online);
     testbed.cluster.start("b").unwrap();
     let status = testbed.wait_for_status("b", "b has joined", |status| status.health == "ok");
     assert_eq!(status.availability[0].outages, []);
