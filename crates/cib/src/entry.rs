@@ -419,6 +419,17 @@ pub enum Entry {
 }
 
 impl Entry {
+    /// Returns the group that a step of the planner starts, stops or moves.
+    pub fn planned_group(&self) -> Option<&GroupId> {
+        match self {
+            Entry::Assign { group, .. }
+            | Entry::Migrate { group, .. }
+            | Entry::Unassign { group, .. }
+            | Entry::Limit { group, .. } => Some(group),
+            _ => None,
+        }
+    }
+
     /// Returns the node that this entry releases from quarantine, or `None` for any other entry.
     pub fn released_node(&self) -> Option<NodeName> {
         let Entry::Failback { groups, by, .. } = self else { return None };

@@ -2,8 +2,8 @@
 
 use crate::cluster::Cluster;
 use crate::dc::Dc;
-use crate::dc::flap_damping::{FlapDamping, runs_elsewhere};
-use hearth_cib::{Assignment, ClusterState, Entry, FAILURE_EXPIRY_WIRE_VERSION, VerificationStage};
+use crate::dc::flap_damping::{FlapDamping, last_owner, runs_elsewhere};
+use hearth_cib::{ClusterState, Entry, FAILURE_EXPIRY_WIRE_VERSION, VerificationStage};
 use hearth_types::{FailureScope, GroupSpec, Index, NodeName, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -113,9 +113,8 @@ fn max_retry_delay(cluster: &Cluster, resource: &ResourceId, node: &NodeName) ->
 
     // A failure that is waiting for an operator is not retried, even while its node is away.
     let awaits_operator = state.blocking_failure(&cluster.failure_policy(), resource, node).is_some();
-    let has_node = |assignment: &Assignment| {
-        !has_failed_start(cluster, state, group, &assignment.node) && !state.is_excluded_by_limit(resource)
-    };
+    let has_node =
+        |owner: &NodeName| !has_failed_start(cluster, state, group, owner) && !state.is_excluded_by_limit(resource);
 
     // A fatal error stops every instance of a clone, so each retry would start and stop the healthy ones.
     let is_fatal = |action| {
@@ -124,7 +123,7 @@ fn max_retry_delay(cluster: &Cluster, resource: &ResourceId, node: &NodeName) ->
     };
     let is_fatal =
         cluster.graph().edges(spec).is_some() && [OpAction::Start, OpAction::Monitor].into_iter().any(is_fatal);
-    if awaits_operator || is_fatal || state.assignments.get(&group.id).is_some_and(has_node) {
+    if awaits_operator || is_fatal || last_owner(state, group).is_some_and(has_node) {
         return None;
     }
 
@@ -210,8 +209,16 @@ impl Dc {
         let timeout = |tracked: &TrackedFailure| {
             self.flap_damping.effective_failure_timeout(cluster, &tracked.resource, &tracked.node)
         };
+        // A group that is about to be assigned is not running nowhere.
+        let is_being_placed = |tracked: &TrackedFailure| {
+            let group = cluster.cluster_state().and_then(|state| state.model.resource(&tracked.resource));
+            let mut planned = cluster.replica().undecided_entries().filter_map(Entry::planned_group);
+            group.is_some_and(|(group, _)| planned.any(|id| *id == group.id))
+        };
         let is_expired = |tracked: &&TrackedFailure| {
-            tracked.can_expire() && timeout(tracked).is_some_and(|timeout| now.since(tracked.first_seen_at) >= timeout)
+            tracked.can_expire()
+                && timeout(tracked).is_some_and(|timeout| now.since(tracked.first_seen_at) >= timeout)
+                && !is_being_placed(tracked)
         };
         let entries: Vec<Entry> = self.failure_ages.tracked.iter().filter(is_expired).map(expiry_entry).collect();
         for entry in entries {

@@ -10,9 +10,9 @@ use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
-use hearth_cib::{ATTRIBUTES_WIRE_VERSION, ClearSubject, Entry, MAX_ATTRIBUTE_BYTES};
+use hearth_cib::{ATTRIBUTES_WIRE_VERSION, ClearSubject, ClusterState, Entry, MAX_ATTRIBUTE_BYTES};
 use hearth_scheduler::reason::Condition;
-use hearth_types::{MembershipGeneration, NodeName, OpAction, PermitKind, ResourceId, Timestamp};
+use hearth_types::{GroupSpec, MembershipGeneration, NodeName, OpAction, PermitKind, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -132,10 +132,15 @@ fn cleared_resources(cluster: &Cluster, subject: &ClearSubject) -> BTreeSet<Reso
 pub(crate) fn runs_elsewhere(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> bool {
     let Some(state) = cluster.cluster_state() else { return false };
     let Some((group, _)) = state.model.resource(resource) else { return false };
-    let Some(assignment) = state.assignments.get(&group.id).filter(|assignment| assignment.node != *node) else {
-        return false;
-    };
-    group.resources.iter().all(|member| state.failure_count(&member.id, &assignment.node, OpAction::Start) == 0)
+    let Some(owner) = last_owner(state, group).filter(|owner| *owner != node) else { return false };
+    group.resources.iter().all(|member| state.failure_count(&member.id, owner, OpAction::Start) == 0)
+}
+
+/// Returns the node to which a group is assigned, or on which it is still stopping. If a moving group counted as running
+/// nowhere, its failures would expire, and it could go to a broken node instead of a healthy one.
+pub(crate) fn last_owner<'a>(state: &'a ClusterState, group: &'a GroupSpec) -> Option<&'a NodeName> {
+    let stopping = || group.resources.iter().flat_map(|member| state.active_nodes(&member.id)).next();
+    state.assignments.get(&group.id).map(|assignment| &assignment.node).or_else(stopping)
 }
 
 impl FlapDamping {

@@ -76,13 +76,7 @@ impl PlanThrottle {
 
     /// Counts an entry of a plan. Returns its group if the entry has used up that group's budget.
     pub(crate) fn count_entry<'a>(&mut self, now: Timestamp, entry: &'a Entry) -> Option<&'a GroupId> {
-        let (Entry::Assign { group, .. }
-        | Entry::Migrate { group, .. }
-        | Entry::Unassign { group, .. }
-        | Entry::Limit { group, .. }) = entry
-        else {
-            return None;
-        };
+        let group = entry.planned_group()?;
         let entry_count = self.entry_counts.entry(group.clone()).or_default();
         *entry_count += 1;
         if *entry_count >= ENTRY_BUDGET_PER_GROUP {
