@@ -144,20 +144,17 @@ impl Solver<'_> {
     /// Returns how the providers of a need interrupt a dependent, or `None` if they are serving it.
     fn loss_of(&self, need: &Need, dependent: &Instance) -> Option<Interruption> {
         let node = &dependent.node;
-        // A failure is noticed late. An instance that is younger than the dependent may have started only after that failure.
-        let is_younger = |provider: &Slot<'_>| {
-            dependent.phase == Phase::Running && provider.instance.assigned_at > dependent.assigned_at
-        };
-        let has_older_restart = need.choice.is_none()
-            && self
-                .providers(need, node)
-                .map(|slot| &self.slots[slot])
-                .any(|slot| slot.is_restarting() && !is_younger(slot));
+        // A failure is noticed late. An instance that is younger than the dependent and the failed instance may have started
+        // only after that failure.
+        let restarts = self.providers(need, node).map(|slot| &self.slots[slot]).filter(|slot| slot.is_restarting());
+        let oldest_restart = restarts.map(|slot| slot.instance.assigned_at.max(dependent.assigned_at)).min();
+        let oldest_restart = oldest_restart.filter(|_| need.choice.is_none() && dependent.phase == Phase::Running);
+        let is_too_young = |provider: &Slot<'_>| oldest_restart.is_some_and(|at| provider.instance.assigned_at > at);
 
         let (mut local, mut is_unplanned) = (Interruption::NONE, false);
         let (mut is_served, mut restarts_here, mut is_active_elsewhere) = (false, false, false);
         for provider in self.providers(need, node).map(|provider| &self.slots[provider]) {
-            is_served |= provider.serves_dependents() && !(has_older_restart && is_younger(provider));
+            is_served |= provider.serves_dependents() && !is_too_young(provider);
             is_unplanned |= provider.effect.is_unplanned;
             if provider.instance.node == *node {
                 local |= provider.effect;
@@ -170,8 +167,9 @@ impl Solver<'_> {
             return None;
         }
 
-        // An executor does not know the planner's targets. It predicts only the consequences of unplanned stops.
-        let is_known = is_unplanned || self.topology.observer.is_none();
+        // An executor does not know the planner's targets. It predicts only the consequences of unplanned stops, and the stops
+        // on a node that is shutting down.
+        let is_known = is_unplanned || dependent.presence == Presence::Leaving || self.topology.observer.is_none();
         let by_planner = local.by_planner || (!is_served && (is_active_elsewhere || !local.by_node));
         Some(Interruption { by_node: local.by_node, by_planner: by_planner && is_known, is_unplanned })
     }

@@ -104,6 +104,17 @@ impl ActionGraph {
         Some(self.topology.resources[self.topology.index_of(id)?].component)
     }
 
+    /// Returns the resources of a component that have an action on `node` that waits for no other.
+    pub fn ready_resources(&self, component: usize, node: &NodeName) -> impl Iterator<Item = &ResourceId> {
+        let is_ready = move |verdict: &Verdict| {
+            verdict.node == *node && verdict.start.iter().chain(&verdict.stop).any(|action| action.blocker.is_none())
+        };
+        let resources = self.topology.components[component].resources.iter();
+        resources
+            .filter(move |index| self.verdicts[**index].iter().any(is_ready))
+            .map(|index| &self.topology.resources[*index].id)
+    }
+
     /// Returns true if the actions of a resource may depend on instances on other nodes.
     pub fn spans_nodes(&self, id: &ResourceId) -> bool {
         self.component_of(id).is_some_and(|component| self.topology.components[component].spans_nodes)

@@ -54,6 +54,9 @@ pub struct Executor {
     pub(crate) peers: Option<BTreeMap<NodeName, Incarnation>>,
     #[serde(default, skip_serializing_if = "crate::local::is_default")]
     pub(crate) intentions: PlannerIntentions,
+    /// The groups whose assignments are about to change.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) undecided_groups: BTreeSet<GroupId>,
     /// The groups whose `needs::` checks do not all pass on this node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) unmet_checks: BTreeMap<GroupId, UnmetCheck>,
@@ -141,6 +144,7 @@ impl Executor {
             context: NodeContext::default(),
             peers: None,
             intentions: PlannerIntentions::default(),
+            undecided_groups: BTreeSet::new(),
             unmet_checks: BTreeMap::new(),
             node_in_maintenance: false,
             revision_ends_at: Timestamp::ZERO,
@@ -254,6 +258,10 @@ impl Executor {
                     self.intentions = intentions;
                     self.index.mark_remote_instances_dirty();
                 }
+                return false;
+            }
+            ExecutorInput::UndecidedGroups(groups) => {
+                self.set_undecided_groups(groups);
                 return false;
             }
             ExecutorInput::UnmetChecks(unmet) => self.set_unmet_checks(unmet),

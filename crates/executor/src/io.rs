@@ -155,6 +155,9 @@ pub enum ExecutorInput<'a> {
     Context(NodeContext),
     /// The planner's intentions for the cluster state that follows. They take effect together with that state.
     Intentions(PlannerIntentions),
+    /// The groups for which this node has accepted a step of the planner that is not decided yet. This takes effect with the next
+    /// input, which may be the cluster state that contains the earlier steps.
+    UndecidedGroups(BTreeSet<GroupId>),
     /// The groups whose `needs::` checks do not all pass on this node.
     UnmetChecks(BTreeMap<GroupId, UnmetCheck>),
     /// The peers that can respond to a change of the cluster state, each with its incarnation. Until this input is

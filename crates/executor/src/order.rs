@@ -1,5 +1,6 @@
 //! Describes the resources to the action graph, and asks it what a start or stop must wait for.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -10,7 +11,7 @@ use hearth_actions::{
 };
 use hearth_cib::{ClusterState, OVERRIDES_WIRE_VERSION};
 use hearth_model::graph::{Action, Management};
-use hearth_types::{NodeName, OpAction, ResourceId};
+use hearth_types::{GroupId, NodeName, OpAction, ResourceId};
 
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::local::{DirtyReason, LocalResource, ResourcePhase};
@@ -212,7 +213,7 @@ impl Executor {
         });
 
         let Some(blocker) = pending.blocker.as_ref().or(leader.as_ref()) else {
-            return self.announcement_blocker(resource, action, evaluation);
+            return self.announcement_blocker(resource, action, evaluation).or_else(|| self.decision_blocker(resource));
         };
         let is_local = blocker.node.as_ref() == Some(&self.local);
         Some(OrderBlocker {
@@ -220,6 +221,38 @@ impl Executor {
             is_persistent: !pending.is_possible,
             is_ordinary: is_local && (pending.is_possible || blocker.kind == BlockerKind::Member),
         })
+    }
+
+    /// Returns a blocker while a step of the planner for a related group is undecided. Another node may learn of the decision
+    /// first, and begin an action that this one must follow.
+    fn decision_blocker(&self, resource: &LocalResource) -> Option<OrderBlocker> {
+        let (id, actions) = (&resource.spec.id, &self.index.actions);
+        let may_wait = self.has_lease && !self.stop_everything && actions.spans_nodes(id);
+        let component = actions.component_of(id).filter(|_| may_wait)?;
+        let group = self.undecided_groups.iter().find(|group| self.component_of_group(group) == Some(component))?;
+        Some(OrderBlocker::transient(format!("it is waiting for the cluster's decision on {group}")))
+    }
+
+    fn component_of_group(&self, group: &GroupId) -> Option<usize> {
+        self.index.actions.component_of(&self.cluster_state.as_ref()?.model.group(group)?.resources.first()?.id)
+    }
+
+    /// Returns the groups of the last [`ExecutorInput::UndecidedGroups`](crate::ExecutorInput::UndecidedGroups).
+    pub fn undecided_groups(&self) -> &BTreeSet<GroupId> {
+        &self.undecided_groups
+    }
+
+    pub(crate) fn set_undecided_groups(&mut self, groups: BTreeSet<GroupId>) {
+        let components = |groups: &BTreeSet<GroupId>| -> BTreeSet<usize> {
+            groups.iter().filter_map(|group| self.component_of_group(group)).collect()
+        };
+        let decided = &components(&self.undecided_groups) - &components(&groups);
+        let ready =
+            decided.into_iter().flat_map(|component| self.index.actions.ready_resources(component, &self.local));
+        for id in ready.cloned().collect::<Vec<_>>() {
+            self.mark_dirty(&id);
+        }
+        self.undecided_groups = groups;
     }
 
     /// Returns why `action` is waiting, as the status shows it.

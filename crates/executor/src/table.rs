@@ -155,7 +155,7 @@ fn is_covered_by_table(input: &ExecutorInput<'_>) -> bool {
         // Address conflicts and changes of the responsive peers only delay a start.
         ExecutorInput::ConflictingAddresses(_) | ExecutorInput::Peers(_) => false,
         // These inputs only delay a stop.
-        ExecutorInput::LateDecisions | ExecutorInput::Intentions(_) => false,
+        ExecutorInput::LateDecisions | ExecutorInput::Intentions(_) | ExecutorInput::UndecidedGroups(_) => false,
         // Notifications concern only clones with `notify`.
         ExecutorInput::InstancesNotified { .. } => false,
         // These inputs come from the configuration, or set up the initial state.

@@ -25,18 +25,27 @@ impl Node {
             return;
         }
 
-        for output in self.call_executor(now, [input]) {
-            self.handle_executor_output(now, output);
+        let outputs = self.call_executor(now, [input]);
+        if self.cluster.graph().is_empty() {
+            // The recordings of earlier releases have one message for each of these reports.
+            outputs.into_iter().for_each(|output| self.handle_executor_output(now, output));
+        } else {
+            self.handle_executor_outputs(now, outputs);
         }
     }
 
-    /// Passes the results of several operations to the executor, and sends the resulting reports in one message.
+    /// Passes the results of several operations to the executor.
     pub(super) fn handle_op_results(&mut self, now: Timestamp, watched: Vec<ResourceId>, mut results: Vec<OpResult>) {
         results.retain(|result| !self.resources.handle_notify_result(&self.cluster, &mut self.fx, now, result));
         let delegated = watched.into_iter().map(|resource| ExecutorInput::MonitorDelegated { resource });
+        let outputs = self.call_executor(now, delegated.chain(results.into_iter().map(ExecutorInput::OpFinished)));
+        self.handle_executor_outputs(now, outputs);
+    }
 
+    /// Carries out the outputs of one evaluation. Its reports share a message, so that the DC plans and writes only once.
+    fn handle_executor_outputs(&mut self, now: Timestamp, outputs: Vec<ExecutorOutput>) {
         let mut entries = Vec::new();
-        for output in self.call_executor(now, delegated.chain(results.into_iter().map(ExecutorInput::OpFinished))) {
+        for output in outputs {
             match output {
                 ExecutorOutput::Report(report) => entries.push(self.prepare_report(now, &report)),
                 output => self.handle_executor_output(now, output),
@@ -170,6 +179,13 @@ impl Node {
 
         if self.resources.are_decisions_late(&self.cluster, now) && is_state_due {
             self.send_to_executor(now, ExecutorInput::LateDecisions);
+        }
+        if let Some(undecided) = self.resources.changed_undecided_groups(&self.cluster) {
+            let has_shrunk = !self.resources.executor().undecided_groups().is_subset(&undecided);
+            self.send_to_executor(now, ExecutorInput::UndecidedGroups(undecided));
+            if has_shrunk && !is_state_due {
+                self.send_to_executor(now, ExecutorInput::Deadline);
+            }
         }
         if is_state_due {
             let state = match self.cluster.cluster_state() {

@@ -20,13 +20,15 @@ use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::resources::node_attributes::PendingAttributes;
 use crate::resources::notifications::CloneNotices;
-use hearth_cib::{ClusterState, ReportKind};
+use hearth_cib::{ClusterState, Entry, ReportKind};
 use hearth_control::WaitingAddressView;
 use hearth_executor::{
     Executor, ExecutorInput, ExecutorOutput, ExecutorPolicy, LocalState, NodeContext, OutgoingReport, Permissions,
     ResourceEventKind,
 };
-use hearth_types::{EpochName, Incarnation, MembershipGeneration, NodeName, ResourceId, ResourceSpec, Timestamp};
+use hearth_types::{
+    EpochName, GroupId, Incarnation, MembershipGeneration, NodeName, ResourceId, ResourceSpec, Timestamp,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,7 +91,7 @@ pub(crate) struct Resources {
     node_checks: node_checks::NodeChecks,
     /// The state that was last reported to the hooks of each group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    hook_states: BTreeMap<hearth_types::GroupId, hooks::HookState>,
+    hook_states: BTreeMap<GroupId, hooks::HookState>,
     /// The members of each group whose hooks were removed from the configuration. Those hooks get their last call once
     /// the members have stopped.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -217,6 +219,12 @@ impl Resources {
 
 pub(crate) fn executor_policy(cluster: &Cluster) -> ExecutorPolicy {
     ExecutorPolicy { stop_all_on_lease_loss: true, address_lifetime: Some(cluster.address_lifetime()) }
+}
+
+/// Returns true if the cluster has the quorum and the disks that a decision needs.
+fn can_decide(cluster: &Cluster) -> bool {
+    let lacks_disk = cluster.pair_peer().is_some_and(|peer| cluster.peer_cannot_write(&peer));
+    cluster.has_quorum() && !lacks_disk && !cluster.cannot_write()
 }
 
 /// Returns the newest event about the group of `resource`, which is the cause of the resource's operations.
@@ -365,15 +373,25 @@ impl Resources {
         (!self.executor.peers().is_some_and(is_known)).then(input)
     }
 
+    /// Returns the groups whose assignments are about to change, or `None` if the executor already knows them. Only the orders
+    /// of resources.crm depend on them.
+    pub(crate) fn changed_undecided_groups(&self, cluster: &Cluster) -> Option<BTreeSet<GroupId>> {
+        let mut groups = BTreeSet::new();
+        if !cluster.graph().is_empty() && cluster.replica().has_undecided_entries() && can_decide(cluster) {
+            groups.extend(cluster.replica().undecided_entries().filter_map(Entry::planned_group).cloned());
+        }
+        (groups != *self.executor.undecided_groups()).then_some(groups)
+    }
+
     /// Returns true if the entries that are decided now may have been proposed before an outage of the quorum or of a disk.
     pub(crate) fn are_decisions_late(&mut self, cluster: &Cluster, now: Timestamp) -> bool {
-        let lacks_disk = cluster.pair_peer().is_some_and(|peer| cluster.peer_cannot_write(&peer));
-        let can_decide = cluster.has_quorum() && !lacks_disk && !cluster.cannot_write();
         // Every change of the epoch is a short outage, which makes no decision late.
         if self.undecided_since.is_some_and(|since| now.since(since) >= RETRY_INTERVAL) {
             self.recovered_at = Some(now);
         }
-        let is_outage = !can_decide && cluster.cluster_state().is_some();
+        // A peer that responds again may still be unable to vote.
+        let has_backlog = self.undecided_since.is_some() && cluster.replica().has_undecided_entries();
+        let is_outage = (!can_decide(cluster) || has_backlog) && cluster.cluster_state().is_some();
         self.undecided_since = is_outage.then(|| self.undecided_since.unwrap_or(now));
         self.recovered_at.is_some_and(|at| now.since(at) < RETRY_INTERVAL)
     }

@@ -23,6 +23,7 @@ impl Allocator<'_> {
                 let applies = current_node == Some(node) || current_node.is_none() || !current_nodes.contains(&node);
                 let agent_score = self
                     .agent_score(*instance, node)
+                    .or_else(|| self.presumed_score(batch.unit, *instance, node))
                     .filter(|score| *score > 0 && applies && self.score_row(*instance)[node] >= 0);
                 if let Some(score) = agent_score {
                     let row = self.score_row_mut(*instance);
@@ -32,6 +33,14 @@ impl Allocator<'_> {
                 }
             }
         }
+    }
+
+    /// Returns the best score of the other primaries, if the one on `node` is still starting. Its dependents would otherwise
+    /// move to them, and return when its score appears.
+    fn presumed_score(&self, unit: usize, instance: usize, node: usize) -> Option<i32> {
+        let primaries =
+            self.facts.provisional_primaries.get(&unit).filter(|primaries| primaries.get(&node) == Some(&true))?;
+        primaries.keys().filter_map(|other| self.agent_score(instance, *other)).max()
     }
 
     /// Returns the sum of the promotion scores that the agents of an instance have set on a node.

@@ -14,6 +14,15 @@ fn no_fixed_seed_fails_again() {
     assert_seeds_pass(AS_DRAWN, |plan| plan);
 }
 
+/// A race shows in only some runs of a plan, so each plan is also played with other timings.
+#[test]
+fn no_fixed_race_is_lost_again() {
+    assert_seeds_pass(RACES, |plan| plan);
+    for seed in [429, 604] {
+        assert_seeds_pass(RACES, |plan| CrmPlan { seed, ..plan });
+    }
+}
+
 #[test]
 fn no_fixed_seed_fails_again_if_stopped_instances_lose_their_scores() {
     assert_seeds_pass(WITH_LOST_SCORES, |plan| CrmPlan { keeps_promotion_scores: false, ..plan });
@@ -159,4 +168,13 @@ const WITHOUT_FEATURES: &[(u64, &str)] = &[
         131_795,
         "a dependent is not restarted if its dead primary loses the promotion score before the monitor has ended",
     ),
+];
+
+const RACES: &[(u64, &str)] = &[
+    (4_500_010_429, "a dependent is not restarted if both the dead instance and its successor are younger than it"),
+    (4_500_011_614, "a node stops a predecessor while the withdrawal of its optional dependent is undecided"),
+    (4_500_012_472, "when all nodes stop, a resource does not wait for a dependent that maintenance had held"),
+    (4_500_012_782, "after a blackout, a dependent moves to the primary that has started first, and returns"),
+    (4_500_017_384, "a node stops an instance while the start that is ordered before it is undecided"),
+    (4_500_019_805, "a node starts an instance while the assignment of its optional predecessor is undecided"),
 ];

@@ -220,3 +220,13 @@ fn a_pair_starts_again_after_its_cables_were_pulled_during_a_shutdown() {
 fn a_node_adopts_although_its_daemon_was_restarted_during_its_admission() {
     assert_passes(&draw_run(4_600_008_999, None));
 }
+
+#[test]
+fn a_moving_group_goes_to_a_healthy_node_and_not_to_one_whose_start_has_failed() {
+    assert_passes(&draw_run(4_600_013_539, None));
+}
+
+#[test]
+fn an_outdated_withdrawal_restarts_nothing_when_the_peer_returns_without_its_state() {
+    assert_passes(&draw_run(4_600_001_875, None));
+}
