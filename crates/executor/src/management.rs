@@ -188,16 +188,17 @@ impl Executor {
                 false => ReportKind::ProbeFailed { code, message },
             };
             self.outbox.push(id, op.applied_index, report);
-            self.monitor_instance_of_role(id);
+            self.monitor_other_roles(id);
         }
     }
 
-    /// Checks a clone instance at once after its promoted role has failed, so that no dependent starts on a dead service.
-    fn monitor_instance_of_role(&mut self, role: &ResourceId) {
-        let instance = self.resources.get(role).and_then(|role| self.instance_of_role(role));
-        if let Some(id) = instance.map(|instance| instance.spec.id.clone()) {
+    /// Checks a clone instance and its promoted role at once after either has failed, so that no dependent starts on a dead service.
+    fn monitor_other_roles(&mut self, failed: &ResourceId) {
+        let Some(failed) = self.resources.get(failed) else { return };
+        let others = self.instance_of_role(failed).into_iter().chain(self.promoted_roles_of(failed));
+        for id in others.map(|other| other.spec.id.clone()).collect::<Vec<_>>() {
             self.index.mark_dirty(&id);
-            self.resources.entry(id).and_modify(|instance| instance.needs_monitor = true);
+            self.resources.entry(id).and_modify(|other| other.needs_monitor = true);
         }
     }
 }

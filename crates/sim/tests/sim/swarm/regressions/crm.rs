@@ -177,4 +177,5 @@ const RACES: &[(u64, &str)] = &[
     (4_500_012_782, "after a blackout, a dependent moves to the primary that has started first, and returns"),
     (4_500_017_384, "a node stops an instance while the start that is ordered before it is undecided"),
     (4_500_019_805, "a node starts an instance while the assignment of its optional predecessor is undecided"),
+    (4_800_000_369, "a dependent starts on the role of an unmanaged instance that is known to be dead"),
 ];
