@@ -111,15 +111,18 @@ fn settings_digest<'a>(cluster: &'a ClusterConfig, rename: impl Fn(&'a NodeName)
     hash.value()
 }
 
-/// Returns a digest of the address settings and hooks, or `None` if there are none. Each node reads these from its own
-/// files, but they should be equal on all nodes that may own a group. The arguments of hooks are left out, because they
-/// may differ between nodes.
+/// Returns a digest of the address settings, hooks and `ready::` tests, or `None` if there are none. Each node reads these from its
+/// own files, but they should be equal on all nodes that may own a group. Arguments are left out, because they may differ between nodes.
 pub fn local_settings_digest(config: &Config) -> Option<u64> {
     let mut hash = FieldHasher::new();
     hash_addressing(&mut hash, &config.addressing);
     for (group, hooks) in &config.hooks {
         hash.write_text(group.as_str());
         hash.write_texts(hooks.iter().map(|hook| hook.program.as_str()));
+    }
+    for (group, tests) in &config.readiness_tests {
+        hash.write_text(group.as_str());
+        hash.write_number(tests.len() as u64);
     }
     Some(hash.value()).filter(|value| *value != FieldHasher::new().value())
 }

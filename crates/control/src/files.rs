@@ -227,6 +227,9 @@ pub struct FileCheck {
     /// The new resources that could not start on this node although a running resource would be stopped to make way for
     /// them. `None` on a witness.
     pub missing: Option<Vec<String>>,
+    /// The new or changed resources whose driver's test fails here, each with the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unready: BTreeMap<String, String>,
     /// The new checks of `needs::` that fail here, each with the reason.
     pub failing_checks: BTreeMap<String, String>,
     /// Whether the resources in the running files of this node are those that the cluster runs.

@@ -60,3 +60,4 @@ pub use os::self_fence::refusal_reason as self_fence_refusal;
 pub use os::stalls::{kernel_tick, longest_stall};
 pub use persistence::{history, stop_marker, storage, vault};
 pub use report::log::print_error;
+pub use resources::readiness::drivers::find_unready_resources;

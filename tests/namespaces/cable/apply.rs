@@ -383,7 +383,7 @@ fn a_typo_that_would_stop_a_service_or_drop_a_heartbeat_path_is_refused() {
     let (testbed, since) = (start_with_server(), now());
     for (name, correct, wrong, expected) in [
         ("haresources", "/eth0", "/eht0", "interface of 10.77.0.50/24/eht0"),
-        ("haresources", "::one", "::one check::is_redy", "of check::is_redy"),
+        ("haresources", "::one", "::one check::is_redy", "is_redy is not installed"),
         ("haresources", "::one", "::one needs::process:nothing", "needs::process:nothing fails"),
         ("ha.cf", "eth1", "eht1", "no interface eht1"),
         ("ha.cf", "keepalive", "wire_version 6\nkeepalive", "never returns to an older one"),

@@ -146,3 +146,29 @@ fn a_node_does_not_test_a_resource_that_it_must_leave_alone() {
         assert_command(&testbed, "drill --dry-run", code, "shop on b");
     }
 }
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_backup_that_lacks_the_network_of_a_gateway_is_not_ready() {
+    let haresources = "a name::shop 10.77.0.50/24/eth0 IProute::192.0.2.0/24::via::198.51.100.1\n".into();
+    let testbed = Testbed::new_pair(ConfigFiles { haresources, ..ConfigFiles::default() }, ECHO_PORT);
+    ["a", "b"].into_iter().for_each(|node| run_on(&testbed, node, "ip route add 198.51.100.1 dev eth0"));
+    let testbed = testbed.start_all();
+    assert_command(&testbed, "drill --dry-run", 0, "shop on b");
+    run_on(&testbed, "b", "ip route del 198.51.100.1");
+    assert_command(&testbed, "drill --dry-run", 1, "the gateway 198.51.100.1 is not on a local network");
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_change_is_validated_with_the_same_tests() {
+    let testbed = start_pair("app", "");
+    run_on(&testbed, "a", "sed -i 's| app| Filesystem::/dev/typo::/mnt/data::ext4&|' /mnt/ha.d/haresources");
+    for command in ["apply --yes -d /mnt/ha.d", "reload"] {
+        assert_command(&testbed, command, 6, "/dev/typo does not exist");
+    }
+
+    run_on(&testbed, "a", "sed -i 's| Filesystem.*| app ready::true|' /mnt/ha.d/haresources");
+    assert_command(&testbed, "reload", 0, "ready::");
+    wait_for_warning(&testbed, "`ready::` tests");
+}

@@ -15,7 +15,7 @@ use crate::process::ProcessResult;
 use crate::script::{self, Scripts};
 use hearth_net::NetworkSnapshot;
 use hearth_types::resource::check::HealthCheck;
-use hearth_types::{Readiness, ReadinessError, ResourceSpec};
+use hearth_types::{AddressSpec, Readiness, ReadinessError, ResourceSpec};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -33,9 +33,11 @@ pub struct ReadinessContext<'a> {
     /// The mount points of the cluster's file systems that are not mounted here.
     pub absent_mounts: &'a [PathBuf],
     /// The cluster's virtual IPs.
-    pub virtual_ips: &'a [IpAddr],
+    pub virtual_ips: &'a [AddressSpec],
     /// True if a script starts first, which may create a device, an interface or a directory.
     pub follows_script: bool,
+    /// False if the resource may be running here, so that a call could overlap another action of its agent.
+    pub may_call_agents: bool,
 }
 
 impl ReadinessContext<'_> {
@@ -58,7 +60,10 @@ impl ReadinessContext<'_> {
                 Ok(HealthCheck::Carrier(name)) => self.test_interface(name).map(|()| "its interface exists"),
                 _ => Err(ReadinessError::NotTested("it needs the running service".into())),
             },
-            Driver::Script => script::test_agent(self, spec).await,
+            Driver::Script => {
+                let verified = script::test_agent(self, spec).await?;
+                self.test_gateway(spec).await.map(|()| verified)
+            }
         }
     }
 
@@ -93,7 +98,7 @@ impl ReadinessContext<'_> {
             }
             let mut addresses =
                 words.filter_map(|word| word.parse().ok().or_else(|| word.rsplit_once(':')?.0.parse().ok()));
-            let ip: IpAddr = addresses.find(|ip| self.virtual_ips.contains(ip))?;
+            let ip: IpAddr = addresses.find(|ip| self.is_virtual_ip(*ip))?;
             Some(ReadinessError::NotTested(format!("it found no error until it needed the address {ip}")))
         })
     }

@@ -71,7 +71,7 @@ async fn test_script(
     }
 
     match script.convention {
-        CallingConvention::Ocf if text.contains("validate-all") => {
+        CallingConvention::Ocf if context.may_call_agents && text.contains("validate-all") => {
             return validate(context, spec, script).await.map(|()| "its agent's validate-all has passed");
         }
         // An init script outlasts the removal of its package, and then reports success without starting anything.

@@ -4,14 +4,23 @@ use crate::support::*;
 use hearth_agents::readiness::{ReadinessContext, is_port_taken};
 use hearth_net::NetworkSnapshot;
 use hearth_types::ReadinessError::{Failed, NotTested};
-use hearth_types::{OpAction, Readiness};
+use hearth_types::{AddressSpec, OpAction, Readiness};
 use std::os::unix::fs::{PermissionsExt, symlink};
 
 /// Runs `test` on a node that lacks the mount `shared` and the address 192.0.2.50.
 async fn on_backup<T>(site: &TestSite, test: impl AsyncFnOnce(ReadinessContext<'_>) -> Readiness<T>) -> Readiness<T> {
-    let (network, absent_mounts, virtual_ips) =
-        (&NetworkSnapshot::default(), &[site.file("shared")], &[[192, 0, 2, 50].into()]);
-    test(ReadinessContext { scripts: &site.scripts, network, absent_mounts, virtual_ips, follows_script: false }).await
+    let address =
+        AddressSpec { ip: [192, 0, 2, 50].into(), prefix: None, interface: None, label: None, broadcast: None };
+    let (network, absent_mounts, virtual_ips) = (&NetworkSnapshot::default(), &[site.file("shared")], &[address]);
+    test(ReadinessContext {
+        scripts: &site.scripts,
+        network,
+        absent_mounts,
+        virtual_ips,
+        follows_script: false,
+        may_call_agents: true,
+    })
+    .await
 }
 
 #[tokio::test]

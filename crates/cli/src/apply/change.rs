@@ -184,6 +184,7 @@ fn caveats(checks: &[(&str, FileCheck)], restart_reasons: &BTreeSet<&String>, of
     for (node, check) in checks.iter().filter(|(_, check)| check.missing.is_some()) {
         let failure = |(name, reason)| format!("{name} fails on {node} ({reason}), so its group will not run there");
         notes.extend(check.failing_checks.iter().map(failure));
+        notes.extend(check.unready.iter().map(|(id, reason)| format!("{id} would not start on {node}: {reason}")));
     }
     notes.extend(copies::kept_file_notes(checks));
     notes

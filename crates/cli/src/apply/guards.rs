@@ -39,9 +39,11 @@ pub(super) fn reject_risky_change(checks: &[(&str, FileCheck)], is_rollback: boo
     let mut missing = checks.iter().filter_map(|(_, check)| check.missing.as_ref());
     let missing_on_first = missing.next().into_iter().flatten();
     if let Some(resource) = missing_on_first.into_iter().find(|id| missing.clone().all(|others| others.contains(id))) {
-        let text = format!(
-            "no online node has the agent, program or interface of {resource}, so this change would stop a running resource"
-        );
+        let problem = match checks.iter().find_map(|(_, check)| check.unready.get(resource)) {
+            Some(reason) => format!("no online node can start {resource} ({reason})"),
+            None => format!("no online node has the agent, program or interface of {resource}"),
+        };
+        let text = format!("{problem}, so this change would stop a running resource");
         return refusal(text, "correct the name or install what is missing".to_owned());
     }
 

@@ -112,6 +112,13 @@ fn describe_config(
     let forecast = forecast::Forecast::new(config);
     page.push_line(Tone::Dim, &forecast.protection_summary());
 
+    let system = files::LocalEnvironment::new(directory);
+    // The files in another directory may be meant for another host, and only root can see every file.
+    let is_for_this_host = directory == Path::new(crate::apply::DEFAULT_CONFIG_DIR) && nix::unistd::geteuid().is_root();
+    for (id, reason) in hearth_runtime::find_unready_resources(config, &system, |_| is_for_this_host) {
+        page.push_line(Tone::Warn, &format!("{id} would not start on this node: {reason}."));
+    }
+
     let cluster = &config.cluster;
     page.push_heading("Cluster:");
     let is_witness = |name: &&NodeName| config.resources.is_witness(name);
@@ -138,7 +145,6 @@ fn describe_config(
         page.push(&format!("  * alerts are sent to: {}", receivers.join(", "))).end_line();
     }
 
-    let system = files::LocalEnvironment::new(directory);
     interpretation::append_interpretation(&mut page, config, &forecast, &system);
     if !directors.is_empty() {
         page.push_heading("Virtual servers and their real servers:");

@@ -100,7 +100,7 @@ fn settings_mismatch_finding(cluster: &Cluster, status: &Status) -> Option<Addre
     })?;
 
     let text = format!(
-        "{first} and {other} have loaded different hooks, providers, probe ports or anycast addresses, so a failover may not \
+        "{first} and {other} have loaded different hooks, `ready::` tests, providers, probe ports or anycast addresses, so a failover may not \
          work. Run `hearth apply` on the node with the right files, or `hearth reload` on every node."
     );
     Some(AddressFinding { health: Health::Degraded, text })

@@ -253,9 +253,18 @@ impl PendingAttributes {
 
     /// Sets or removes an attribute of this node that lasts until it leaves.
     pub(crate) fn set_local_attribute(&mut self, cluster: &Cluster, now: Timestamp, name: &str, value: Option<String>) {
-        if let Some(state) = cluster.cluster_state() {
-            self.set_attribute(state, now, AttributeOwner::Transient(cluster.local().clone()), name, value);
+        let owner = AttributeOwner::Transient(cluster.local().clone());
+        match cluster.cluster_state() {
+            Some(state) => self.set_attribute(state, now, owner, name, value),
+            None if self.is_pending(&owner, name) => {
+                self.enqueue_change(AttributeChange { owner, name: name.to_owned(), value }, now)
+            }
+            None => {}
         }
+    }
+
+    fn is_pending(&self, owner: &AttributeOwner, name: &str) -> bool {
+        self.waiting.iter().any(|pending| pending.change.owner == *owner && pending.change.name == name)
     }
 
     /// Sets or removes an attribute, unless `state` shows that value and no other change is pending.
@@ -267,9 +276,7 @@ impl PendingAttributes {
         name: &str,
         value: Option<String>,
     ) {
-        let is_pending =
-            self.waiting.iter().any(|pending| pending.change.owner == owner && pending.change.name == name);
-        if is_pending || state.attributes.get(&owner, name) != value.as_deref() {
+        if self.is_pending(&owner, name) || state.attributes.get(&owner, name) != value.as_deref() {
             self.enqueue_change(AttributeChange { owner, name: name.to_owned(), value }, now);
         }
     }

@@ -92,7 +92,7 @@ impl MainThread {
         let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
         let mut network = Network::start(to_loop.clone(), agent.clone(), realtime)?;
         watch_heartbeat_interfaces(&agent.interface_cache(), &config, &to_loop)?;
-        network.reconfigure(&config, LocalEnvironment::new(&dirs.config));
+        network.reconfigure(&config, &LocalEnvironment::new(&dirs.config));
         let ops = OperationRunner::new(build_agents(&config, &dirs, &agent, &to_loop), agent.clone(), to_loop.clone())?;
 
         let clients = ControlClients::new(commit);
@@ -448,13 +448,12 @@ impl MainThread {
         self.alerts.reconfigure(&loaded.config.cluster.alerts, &script_settings(&loaded.config, &self.dirs));
         self.hooks.reconfigure(&loaded.config, &script_settings(&loaded.config, &self.dirs));
         self.checks.reconfigure(script_settings(&loaded.config, &self.dirs));
-        self.readiness.reconfigure(&loaded.config, script_settings(&loaded.config, &self.dirs));
         self.addresses.reconfigure(&loaded.config, script_settings(&loaded.config, &self.dirs));
         self.fence_metadata.retain_devices(&loaded.config.cluster.fencing.devices);
         self.ops.fence_tracker().retain_devices(&loaded.config.cluster.fencing.devices);
         self.ping_task.abort();
         self.ping_task = spawn_pinger(&loaded.config, &self.agent, &self.to_loop);
-        self.network.reconfigure(&loaded.config, LocalEnvironment::new(&self.dirs.config));
+        self.network.reconfigure(&loaded.config, &LocalEnvironment::new(&self.dirs.config));
 
         self.config = loaded.config.clone();
         crate::director::reload_directors(&self.dirs);
@@ -464,6 +463,8 @@ impl MainThread {
         let notes = std::mem::take(&mut loaded.file_check.warnings);
         self.deploy.on_loaded(&loaded.config, std::mem::take(&mut loaded.sources));
         self.to_loop.send(LoopMessage::Reconfigured(Box::new(loaded.into_reloaded())));
+        // The controller ignores a report about a resource that it does not know yet.
+        self.readiness.reconfigure(&self.config, script_settings(&self.config, &self.dirs));
         crate::persistence::storage::apply_wire_version(&self.config.cluster);
         self.fence_timeouts_task.abort();
         self.fence_timeouts_task = read_fence_timeouts(&self.config, &self.to_loop);

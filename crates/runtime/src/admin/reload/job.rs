@@ -89,8 +89,10 @@ impl ReloadJob {
         let remedy = "correct the constraints, or use `hearth reload --force`";
         refusals.extend(review.stranded_groups.iter().map(|clause| format!("{clause}; {remedy}")));
         refusals.extend(review.unstartable_resources.iter().map(|resource| {
+            let reason = check.unready.get(resource.as_str()).map(|reason| format!("because {reason}"));
+            let reason = reason.as_deref().unwrap_or("which lacks its agent, program or interface");
             format!(
-                "{resource} cannot start on this node, which lacks its agent, program or interface, and a running resource would be \
+                "{resource} cannot start on this node, {reason}, and a running resource would be \
                  stopped for it; correct the name, or use `hearth reload --force` if other nodes have it"
             )
         }));

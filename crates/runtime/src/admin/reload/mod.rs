@@ -136,8 +136,14 @@ impl LoadedConfig {
         };
         let (ring, log, ports, gate, reset_trigger) = open_resources().map_err(DaemonError::configuration)?;
 
-        let (missing_agents, precedence, review) =
+        let (mut missing_agents, precedence, review) =
             (preflight::unstartable_resources(&config, &system), job.precedence(), ConfigReview::default());
+        if is_unchecked {
+            let unready =
+                preflight::unready_resources(old, &config, &system, &Vec::from_iter(file_check.copies.keys()));
+            missing_agents.extend(unready.keys().cloned());
+            file_check.unready = unready.into_iter().map(|(id, reason)| (id.to_string(), reason)).collect();
+        }
         Ok(LoadedConfig {
             write_files,
             sources,

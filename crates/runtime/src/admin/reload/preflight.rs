@@ -1,17 +1,15 @@
 //! Finds the parts of a new configuration that cannot work on this node, before it is loaded.
 
 use crate::config::files::LocalEnvironment;
-use crate::network::watcher::missing_agents;
+use crate::resources::readiness::drivers::{find_unready_resources, missing_agents};
 use hearth_config::{Config, Environment, HeartbeatPath};
 use hearth_net::NetworkSnapshot;
-use hearth_types::resource::check::HealthCheck;
-use hearth_types::{ResourceId, ResourceKind};
-use std::collections::BTreeSet;
+use hearth_types::{ResourceId, ResourceKind, ResourceSpec};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Returns the resources that could not start here, because their agent, their program or their interface is missing.
+/// Returns the resources that could not start here, because their agent or their interface is missing.
 pub(super) fn unstartable_resources(config: &Config, system: &LocalEnvironment) -> BTreeSet<ResourceId> {
     let (mut unstartable, network) = (missing_agents(config, system), NetworkSnapshot::read().ok());
-    let has_default_path = !config.cluster.env.contains_key("PATH");
     let virtual_macs: Vec<_> = config.resources.resources().filter_map(|(_, spec)| spec.virtual_mac()).collect();
 
     for group in &config.resources.groups {
@@ -25,19 +23,25 @@ pub(super) fn unstartable_resources(config: &Config, system: &LocalEnvironment) 
                 unstartable.insert(spec.id.clone());
             }
         }
-
-        for spec in group.resources.iter().filter(|spec| spec.is_check()) {
-            let Ok(HealthCheck::Command { program, .. }) = HealthCheck::parse(&spec.args) else { continue };
-            // A file system of the group may hold the program.
-            let may_be_mounted =
-                group.resources.iter().any(|resource| matches!(resource.kind, ResourceKind::Filesystem { .. }));
-            let can_check = if program.starts_with('/') { !may_be_mounted } else { has_default_path };
-            if can_check && system.program_error(program).is_some() {
-                unstartable.insert(spec.id.clone());
-            }
-        }
     }
     unstartable
+}
+
+/// Runs the drivers' tests for the resources that `new` adds or changes, unless they name a file of `copies`, which is not
+/// installed yet.
+pub(super) fn unready_resources(
+    old: &Config,
+    new: &Config,
+    system: &LocalEnvironment,
+    copies: &[&String],
+) -> BTreeMap<ResourceId, String> {
+    let [old_specs, new_specs] =
+        [old, new].map(|config| BTreeMap::from_iter(config.resources.resources().map(|(_, spec)| (&spec.id, spec))));
+    let awaits_copy = |spec: &ResourceSpec| {
+        let mut names = copies.iter().filter_map(|path| path.rsplit('/').next());
+        names.any(|name| spec.args.iter().chain([&spec.agent]).any(|word| word.ends_with(name)))
+    };
+    find_unready_resources(new, system, |spec| old_specs.get(&spec.id) != new_specs.get(&spec.id) && !awaits_copy(spec))
 }
 
 /// Returns an error message if the new configuration removes an existing heartbeat interface and also names one that

@@ -37,6 +37,10 @@ impl LocalEnvironment {
         }
     }
 
+    pub(crate) fn scripts(&self) -> &Scripts {
+        &self.scripts
+    }
+
     /// Makes later queries behave as if this file had been installed.
     pub(crate) fn assume_installed(&mut self, path: PathBuf, bytes: Vec<u8>, mode: u32) {
         self.pending_files.insert(path, (bytes, mode));

@@ -1,10 +1,7 @@
 //! Watches interfaces and addresses, probes for and announces virtual IPs, and reports missing resource scripts.
 
 mod client_interfaces;
-mod missing_scripts;
 mod virtual_macs;
-
-pub(crate) use missing_scripts::missing_agents;
 
 use crate::config::files::LocalEnvironment;
 use crate::messages::{LoopMessage, LoopSender};
@@ -17,7 +14,6 @@ use hearth_net::{
     ProbeEvent, ProbeTarget, Relay, ScopedIp,
 };
 use hearth_types::{AddressSpec, NodeName, ResourceId, ResourceKind, ResourceSpec};
-use missing_scripts::MissingScripts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -67,7 +63,6 @@ pub(crate) struct Network {
     foreign_addresses: BTreeMap<ResourceId, ForeignAddress>,
     probed_addresses: Vec<ResourceId>,
     probed_peers: BTreeMap<NodeName, Vec<IpAddr>>,
-    missing_scripts: MissingScripts,
     virtual_macs: VirtualMacs,
     /// The errors of the last attempt to restore the settings of virtual MACs.
     setting_errors: Vec<String>,
@@ -111,19 +106,17 @@ impl Network {
             foreign_addresses: BTreeMap::new(),
             probed_addresses: Vec::new(),
             probed_peers: BTreeMap::new(),
-            missing_scripts: MissingScripts::default(),
             virtual_macs: VirtualMacs::default(),
             setting_errors: Vec::new(),
         })
     }
 
-    /// Adapts to `config`, and reports the resource scripts that are missing on this node.
-    pub(crate) fn reconfigure(&mut self, config: &Config, system: LocalEnvironment) {
+    /// Adapts to `config`.
+    pub(crate) fn reconfigure(&mut self, config: &Config, system: &LocalEnvironment) {
         if config.resources.resources().all(|(_, spec)| spec.address().is_none()) {
             (self.may_need_client_interfaces, self.needs_refresh) = (true, true);
         }
         self.virtual_macs.set_scripted(system.has_virtual_mac_script(), &self.agent);
-        self.missing_scripts.reconfigure(config, system, self.to_loop.clone());
     }
 
     /// Adopts those of the given virtual IPs that are configured permanently on this node. The others are still treated

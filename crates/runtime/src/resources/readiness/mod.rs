@@ -2,9 +2,11 @@
 //!
 //! The tests have their own thread, because a file system may hang. A start or a change of the placement cancels them.
 
+pub(crate) mod drivers;
 mod round;
 
 use crate::admin::deploy::DeployService;
+use crate::config::files::LocalEnvironment;
 use crate::messages::LoopSender;
 use anyhow::Context;
 use hearth_agents::readiness::owns_port;
@@ -13,7 +15,7 @@ use hearth_config::Config;
 use hearth_control::{GroupReadiness, RunState, Status};
 use hearth_controller::Input;
 use hearth_types::{GroupId, NodeName};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -99,7 +101,7 @@ impl ReadinessTester {
         for spec in
             config.resources.groups.iter().filter(|spec| spec.id.as_str() == group).flat_map(|spec| &spec.resources)
         {
-            if round::is_service(spec) && owns_port(&scripts, spec, port).await {
+            if drivers::is_service(spec) && owns_port(&scripts, spec, port).await {
                 return true;
             }
         }
@@ -111,6 +113,7 @@ impl ReadinessWorker {
     /// Starts the thread.
     pub(crate) fn spawn(self, peers: DeployService, to_loop: LoopSender) -> std::io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.spawn(report_missing_agents(self.inputs.clone(), to_loop.clone()));
         std::thread::Builder::new()
             .name("readiness".into())
             .spawn(move || runtime.block_on(self.run(&peers, &to_loop)))
@@ -154,5 +157,26 @@ impl ReadinessWorker {
             }
             requesters.drain(..).for_each(|requester| drop(requester.send(results.clone())));
         }
+    }
+}
+
+/// Reports the agents that this node lacks, after each reload and periodically, because a package can be removed at any time.
+async fn report_missing_agents(mut inputs: watch::Receiver<TestInputs>, to_loop: LoopSender) {
+    let mut reported = BTreeSet::new();
+    while inputs.has_changed().is_ok() {
+        let TestInputs { config, scripts, .. } = inputs.borrow().clone();
+        let missing = drivers::missing_agents(&config, &LocalEnvironment::new(&scripts.ha_dir));
+        for resource in missing.difference(&reported).cloned() {
+            tracing::warn!(
+                "{resource} cannot start on this node: its script is not installed here, or its unit is masked"
+            );
+            to_loop.send_input(Input::AddressInterface { resource, interface: None });
+        }
+        for resource in reported.difference(&missing).cloned() {
+            tracing::info!("the script of {resource} is now available");
+            to_loop.send_input(Input::AddressInterface { resource, interface: Some(String::new()) });
+        }
+        reported = missing;
+        let _ = tokio::time::timeout(MIN_PAUSE, inputs.wait_for(|new| !Arc::ptr_eq(&new.config, &config))).await;
     }
 }

@@ -1,17 +1,17 @@
 //! One round of readiness tests: those of the drivers, the probes of addresses and ports, and the services' own tests.
 
 use super::TestInputs;
+use super::drivers::{HostFacts, is_service, members_to_test};
 use crate::admin::deploy::DeployService;
 use hearth_agents::readiness::{ReadinessContext, is_port_taken};
 use hearth_config::Config;
 use hearth_control::{FileOperation, FileResult, GroupReadiness, ReadinessTest};
-use hearth_net::{NetworkSnapshot, is_neighbour_answering};
+use hearth_net::is_neighbour_answering;
 use hearth_types::output::to_single_line;
 use hearth_types::resource::check::HealthCheck;
-use hearth_types::{GroupSpec, NodeName, Readiness, ReadinessError, ResourceKind, ResourceSpec};
+use hearth_types::{GroupSpec, NodeName, Readiness, ReadinessError, ResourceSpec};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::PathBuf;
 
 /// Tests each group that is running on another node and could move to this one.
 pub(super) async fn test_groups(inputs: &TestInputs, peers: &DeployService) -> Vec<GroupReadiness> {
@@ -23,27 +23,8 @@ pub(super) async fn test_groups(inputs: &TestInputs, peers: &DeployService) -> V
         return Vec::new();
     }
 
-    let remote = config
-        .resources
-        .resources()
-        .filter(|(group, _)| !group.is_instance() && inputs.remote_groups.contains_key(&group.id));
-    let absent_mounts: Vec<PathBuf> = remote
-        .filter_map(|(_, spec)| match &spec.kind {
-            ResourceKind::Filesystem { directory, .. } => Some(directory.into()),
-            _ => None,
-        })
-        .collect();
-    let virtual_ips: Vec<IpAddr> =
-        config.resources.resources().filter_map(|(_, spec)| Some(spec.address()?.ip)).collect();
-    let network = NetworkSnapshot::read().unwrap_or_default();
-    let context = ReadinessContext {
-        scripts: &inputs.scripts,
-        network: &network,
-        absent_mounts: &absent_mounts,
-        virtual_ips: &virtual_ips,
-        follows_script: false,
-    };
-
+    let host = HostFacts::read(config, |group| !group.is_instance() && inputs.remote_groups.contains_key(&group.id));
+    let context = host.context(&inputs.scripts, true);
     let (mut round, mut results) = (Round { config, context, peers, probed_interfaces: BTreeMap::new() }, Vec::new());
     for (group, owner) in groups {
         let mut tests = round.test_group(group, owner).await;
@@ -51,11 +32,6 @@ pub(super) async fn test_groups(inputs: &TestInputs, peers: &DeployService) -> V
         results.push(GroupReadiness { group: group.id.to_string(), last_ran_ms: None, tests });
     }
     results
-}
-
-/// Returns true for a resource that runs a program of the site.
-pub(super) fn is_service(spec: &ResourceSpec) -> bool {
-    spec.kind == ResourceKind::Script && !spec.is_check()
 }
 
 struct Round<'a> {
@@ -68,11 +44,8 @@ struct Round<'a> {
 
 impl Round<'_> {
     async fn test_group(&mut self, group: &GroupSpec, owner: &NodeName) -> Vec<ReadinessTest> {
-        let (config, mut context, mut tests) = (self.config, self.context, Vec::new());
-        for mut spec in group.resources.iter().cloned() {
-            config.addressing.interface_names.localize(&mut spec);
-            context.follows_script |= config.model.graph.edges(&spec).is_some_and(|edges| !edges.start.is_empty());
-
+        let (config, mut tests) = (self.config, Vec::new());
+        for (spec, context) in members_to_test(config, group, self.context) {
             let outcome = match self.test_port(group, &spec, owner).await {
                 Some(result) => result.map(|()| "its port is free"),
                 None => context.test_resource(&spec).await.and_then(|verified| {
@@ -81,9 +54,9 @@ impl Round<'_> {
                 }),
             };
             tests.push(ReadinessTest::new(spec.id.as_str(), outcome));
-            context.follows_script |= is_service(&spec);
         }
 
+        let context = ReadinessContext { follows_script: group.resources.iter().any(is_service), ..self.context };
         for hook in config.hooks.get(&group.id).into_iter().flatten() {
             let outcome = context.test_program(&hook.program).map(|()| "its program is installed");
             tests.push(ReadinessTest::new(&format!("notify::{}", hook.program), outcome));
@@ -126,7 +99,7 @@ impl Round<'_> {
         let (HealthCheck::Connect(server) | HealthCheck::Http { server, .. }) = check else { return None };
         let ip: IpAddr =
             if server.host == "localhost" { Ipv4Addr::LOCALHOST.into() } else { server.host.parse().ok()? };
-        if !ip.is_loopback() && !self.context.virtual_ips.contains(&ip) {
+        if !ip.is_loopback() && !self.context.is_virtual_ip(ip) {
             return None;
         }
         if !is_port_taken(ip, server.port) {

@@ -9,10 +9,13 @@ use hearth_sim::{Act, Simulator};
 use std::collections::BTreeMap;
 
 const STORED_ATTRIBUTES_SAMPLE: &str = include_str!("../../../../../tests/cargo/stored/wire-6/readiness.json");
+const STORED_RESULTS_SAMPLE: &str = include_str!("../../../../../tests/cargo/stored/readiness-attributes.json");
 
 /// Asserts that both nodes of a pair have an attribute of `node` in their cluster state, with the value in the sample.
 pub fn assert_published(world: &Simulator, node: usize, name: &str) {
-    let sample: BTreeMap<String, String> = serde_json::from_str(STORED_ATTRIBUTES_SAMPLE).unwrap();
+    let parse = |text| serde_json::from_str::<BTreeMap<String, String>>(text).unwrap();
+    let sample: BTreeMap<String, String> =
+        [STORED_ATTRIBUTES_SAMPLE, STORED_RESULTS_SAMPLE].into_iter().flat_map(parse).collect();
     for host in &world.site.hosts {
         let state = host.controller.as_ref().and_then(|controller| controller.cluster_state()).unwrap();
         assert_eq!(state.attribute(&world.site.name(node).into(), name), Some(sample[name].as_str()));
@@ -73,4 +76,18 @@ fn every_node_reports_the_quarantine_that_the_dc_has_decided() {
 
     cluster.run(ms(300_000));
     assert_eq!(is_quarantined(&cluster), [Some((false, true)); 2], "the quarantine ends after five minutes");
+}
+
+#[test]
+fn a_node_publishes_its_failed_tests_and_starts() {
+    let mut cluster = start_pair(|_| {});
+    cluster.feed_input(B, hearth_controller::Input::Readiness([(IP.into(), "IPv6 is disabled on eth0".into())].into()));
+    cluster.run(ms(1000));
+    assert_published(&cluster, B, "unready::10.0.0.50");
+    assert_eq!(cluster.owner(), Some(A));
+
+    cluster.set_agent_fault(B, IP, Some(hearth_sim::agent::AgentFault::FailStart));
+    cluster.act(&Act::Standby(A));
+    cluster.run(ms(1000));
+    assert_published(&cluster, B, "start-failed::10.0.0.50");
 }
