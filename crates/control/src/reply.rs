@@ -108,6 +108,9 @@ pub struct EventAssignment {
     pub node: String,
     /// The reason for choosing that node.
     pub reason: String,
+    /// True if a fault has interrupted the group.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub after_fault: bool,
 }
 
 /// The explanation of where a resource or group is placed.

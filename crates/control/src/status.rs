@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub use attribute::*;
 pub use counters::*;
 pub use group::{GroupHealth, LossView};
-pub use internal::InternalStatus;
+pub use internal::{Incident, IncidentKind, InternalStatus};
 pub use states::{Health, LinkState, NodeState, RunState};
 
 /// All the data that a status command shows. `summary` is the most important field.
@@ -88,6 +88,9 @@ pub struct Status {
     #[serde(default)]
     #[serde(rename = "served")]
     pub availability: Vec<AvailabilityView>,
+    /// The ids of the groups that are down because of a fault.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub interrupted_by_fault: Vec<String>,
     /// Totals since the daemon started; `None` from an older daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub counters: Option<Counters>,

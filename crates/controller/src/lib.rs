@@ -32,6 +32,7 @@ mod effects;
 mod epoch;
 mod fencing;
 mod idle;
+mod incidents;
 mod input;
 mod invariants;
 mod lease;

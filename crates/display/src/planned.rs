@@ -5,9 +5,6 @@
 use crate::labels::group_members;
 use hearth_control::{GroupHealth, GroupView, Health, LinkState, NodeState, NodeView, RunState, Status};
 
-/// The period before an outage, in milliseconds, in which a fault counts as a possible cause of the outage.
-const FAULT_WINDOW_MS: u64 = 60_000;
-
 /// Returns true if the group, its node or the whole cluster is in maintenance.
 pub fn is_in_maintenance(status: &Status, group: &GroupView) -> bool {
     status.maintenance.iter().any(|maintenance| {
@@ -17,7 +14,7 @@ pub fn is_in_maintenance(status: &Status, group: &GroupView) -> bool {
 }
 
 /// Returns true if the group is down for a planned reason: it is disabled or in maintenance, all nodes have been taken
-/// out of service, or it is being moved or restarted without a recent fault.
+/// out of service, or it is being moved or restarted without a fault.
 pub fn is_planned_downtime(status: &Status, group: &GroupView) -> bool {
     if group.state == RunState::Started {
         return false;
@@ -26,7 +23,9 @@ pub fn is_planned_downtime(status: &Status, group: &GroupView) -> bool {
     let is_out_of_service =
         |node: &NodeView| node.standby || node.shut_down || node.witness || node.state == NodeState::Leaving;
     let has_no_node_in_service = group.state != RunState::Blocked && status.nodes.iter().all(is_out_of_service);
-    let is_planned_move = group.health == Some(GroupHealth::Changing) && !has_recent_fault(status, group);
+    let has_fault =
+        || !status.quorum || has_stalled_resources(status) || status.interrupted_by_fault.contains(&group.id);
+    let is_planned_move = group.health == Some(GroupHealth::Changing) && !has_fault();
     !group.is_wanted() || is_in_maintenance(status, group) || has_no_node_in_service || is_planned_move
 }
 
@@ -77,25 +76,6 @@ fn has_stalled_resources(status: &Status) -> bool {
         status.resources.iter().filter(|resource| matches!(resource.state, RunState::Starting | RunState::Stopping));
     !status.waiting.is_empty()
         && changing.all(|resource| status.waiting.iter().any(|waiting| waiting.resource == resource.id))
-}
-
-/// Returns true if a fault may have caused the present outage of the group.
-fn has_recent_fault(status: &Status, group: &GroupView) -> bool {
-    let availability = status.availability.iter().find(|availability| availability.group == group.id);
-    let latest_outage = availability.and_then(|availability| availability.outages.first());
-    let ongoing_outage = latest_outage.filter(|outage| outage.took_ms.is_none());
-    let began_ms = ongoing_outage.map_or(status.wall_ms, |outage| outage.from_ms);
-    let since_ms = began_ms.saturating_sub(FAULT_WINDOW_MS);
-
-    let was_lost = |node: &NodeView| {
-        !node.online
-            && !node.shut_down
-            && node.heard_ms.is_none_or(|age_ms| status.wall_ms.saturating_sub(age_ms) >= since_ms)
-    };
-    !status.quorum
-        || has_stalled_resources(status)
-        || status.failures.iter().any(|failure| failure.wall_ms >= since_ms)
-        || status.nodes.iter().any(|node| was_lost(node) || is_node_impaired(node))
 }
 
 #[cfg(test)]
@@ -163,11 +143,7 @@ mod tests {
         status.resources[0].state = "starting".into();
         assert!(is_planned(&status), "the resource is waiting for the start of its predecessor");
 
-        (status.nodes[1].online, status.nodes[1].heard_ms) = (false, Some(2000));
-        assert!(!is_planned(&status));
-        status.nodes[1].shut_down = true;
-        assert!(is_planned(&status));
-        status.failures.push(failure(status.wall_ms - 1000));
+        status.interrupted_by_fault.push(status.groups[0].id.clone());
         assert!(!is_planned(&status));
     }
 }

@@ -80,9 +80,6 @@ pub(crate) fn find_failovers(
 /// Events that occur only for a group that has been running.
 const GROUP_HAS_RUN_EVENTS: [&str; 4] = ["resource-started", "resource-found", "monitor-failed", "group-unassigned"];
 
-/// The events that make a group move away from a node that is still running.
-const FAULT_EVENTS: [&str; 5] = ["monitor-failed", "start-failed", "stop-failed", "node-hindered", "carrier-lost"];
-
 /// Events that prove that a lost node is running no resources.
 const NODE_RELEASED_EVENTS: [&str; 5] = ["node-lost", "node-fenced", "fence-counts", "lease-proven", "watchdog-proven"];
 
@@ -166,8 +163,8 @@ fn build_failover(
         Some(assignment) => (Some(assignment.node.clone()), format!("Reason: {}.", assignment.reason)),
         None => (None, decision.text.clone()),
     };
-    let is_fault =
-        death.or(release.copied()).is_some() || causes.iter().any(|cause| FAULT_EVENTS.contains(&&*cause.name));
+    // The stored events of an earlier release show only the loss of a node.
+    let is_fault = decision.assignment.as_ref().is_some_and(|assignment| assignment.after_fault) || death.is_some();
     Failover { group: decision.subject.clone(), wall_ms: begin.wall_ms - silent_ms, node, reason, is_fault, phases }
 }
 

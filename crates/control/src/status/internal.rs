@@ -3,6 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// Facts from which the runtime, which has the wall clock and the outage history, completes a status.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -11,18 +12,42 @@ pub struct InternalStatus {
     pub service: String,
     /// The remaining sentences of the summary. The report of a failover goes after them.
     pub details: Vec<String>,
-    /// The reason for each group that the cluster decided to stop or move within the last seconds, by group id.
-    pub stop_reasons: BTreeMap<String, String>,
+    /// The latest incident of each group, by group id.
+    pub incidents: BTreeMap<String, Incident>,
     /// The ids of the groups that got their node after this node had joined.
     pub assigned_since_join: BTreeSet<String>,
-    /// True if the resource configuration changed within the last minute.
-    pub is_reconfigured: bool,
     /// True while the cluster state shows the membership of an earlier daemon on this node, and may therefore be outdated.
     pub awaits_admission: bool,
     /// True if this node has left the cluster cleanly, and has not joined again.
     pub has_left: bool,
     /// True while the merge of a diverged epoch may still restore groups that are missing from this status.
     pub is_merging: bool,
-    /// The failing node checks of each group as (node, check), by group id.
-    pub failed_checks: BTreeMap<String, Vec<(String, String)>>,
+}
+
+/// An interruption of a group.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Incident {
+    /// The node on which the group was running.
+    pub node: String,
+    /// The kind of its cause.
+    pub kind: IncidentKind,
+    /// The cause, as a clause in the past tense.
+    pub cause: String,
+    /// True once the cause names a failed start or stop.
+    pub has_failed_recovery: bool,
+    /// The index of the log at which the group was running again.
+    pub ended_at: Option<u64>,
+}
+
+/// The kind of an incident's cause. A later variant replaces an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum IncidentKind {
+    /// Neither a log entry nor the state of the node explains it.
+    Unknown,
+    /// The planner has moved or stopped the group to follow the configuration.
+    Decision,
+    /// An operator has moved or stopped the group or its node.
+    Planned,
+    /// A node, a link, a check or a resource has failed.
+    Fault,
 }

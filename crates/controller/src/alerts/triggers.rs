@@ -7,18 +7,9 @@ use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
 use crate::effects::alert_queue::{Alerts, PendingTakeover};
 use hearth_cib::{ClusterState, Entry, MemberState, Report, ReportKind, ResourceState};
+use hearth_control::IncidentKind;
 use hearth_executor::ResourceEventKind;
 use hearth_types::{AutoFailback, GroupId, NodeName, OpAction, ResourceId, Timestamp};
-
-/// Returns true if a node is releasing its groups in an orderly way: it is leaving or has left, is a witness, or is in
-/// standby.
-fn is_releasing_groups(cluster: &Cluster, state: &ClusterState, node: &NodeName) -> bool {
-    let heartbeat = cluster.members().peer(node).and_then(|peer| peer.last_heartbeat.as_ref());
-    let is_leaving = heartbeat.is_some_and(|heartbeat| heartbeat.status == hearth_wire::NodeStatus::Leaving);
-    let has_left = state.nodes.get(node).is_none_or(|node| node.member == MemberState::Left);
-    let runs_nothing = state.model.is_witness(node) || state.overrides.standby.contains_key(node);
-    has_left || is_leaving || cluster.leaving().contains(node) || runs_nothing
-}
 
 fn failure_alert(cluster: &Cluster, resource: &ResourceId, action: OpAction, code: Option<i32>) -> AlertKind {
     let spec = cluster.cluster_state().and_then(|state| state.spec(resource));
@@ -45,9 +36,6 @@ pub(crate) fn alert_applied_entry(alerts: &mut Alerts, cluster: &Cluster, now: T
             node,
             format!("{node} is down: a majority of the nodes is receiving no heartbeats from it."),
         ),
-        Entry::Batch(entries) if matches!(entries.first(), Some(Entry::Clear { .. })) => {
-            alerts.history.failed_resources.clear()
-        }
         // The node is still sending heartbeats, and will be fenced.
         Entry::Batch(entries) => {
             if let [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }] = &entries[..] {
@@ -55,7 +43,6 @@ pub(crate) fn alert_applied_entry(alerts: &mut Alerts, cluster: &Cluster, now: T
             }
         }
         Entry::Admit { node, .. } => {
-            alerts.history.failed_resources.retain(|(_, failed_on)| failed_on != node);
             alerts.history.reported_locally.remove(node);
             if alerts.history.lost_nodes.remove(node) {
                 alert_decided_entry(
@@ -71,7 +58,6 @@ pub(crate) fn alert_applied_entry(alerts: &mut Alerts, cluster: &Cluster, now: T
         Entry::Assign { group, node, reason } | Entry::Migrate { group, node, reason } => {
             record_assignment(alerts, cluster, group, node, reason)
         }
-        Entry::Clear { .. } => alerts.history.failed_resources.clear(),
         // A later start of a disabled group is not a takeover, on whichever node it happens.
         Entry::Unassign { group, .. } => {
             let is_disabled = |state: &ClusterState| {
@@ -99,25 +85,18 @@ fn alert_node_lost(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, node:
 fn record_assignment(alerts: &mut Alerts, cluster: &Cluster, group: &GroupId, to: &NodeName, reason: &str) {
     let Some(state) = cluster.cluster_state() else { return };
     let id = state.assignments.get(group).map(|assignment| assignment.id).unwrap_or_default();
-    let previous = alerts.history.last_owners.get(group).cloned();
-    let requested_at = state.placements.get(group).map(|placement| placement.index.0);
-    let was_requested =
-        previous.as_ref().is_some_and(|(_, since)| requested_at.is_some_and(|requested_at| requested_at > since.0));
+    let previous = alerts.history.last_owners.get(group).map(|(node, _)| node.clone());
     let preferred = state.model.group(group).and_then(|spec| spec.preferred_nodes.first());
     let is_failback = state.model.auto_failback == AutoFailback::On && preferred == Some(to);
 
-    let has_source_failed = previous.as_ref().is_some_and(|(from, _)| has_group_failed_on(alerts, state, group, from));
-    let is_planned = previous.as_ref().is_some_and(|(from, _)| is_releasing_groups(cluster, state, from));
-    let is_failover = alerts.history.takeovers.get(group).is_some_and(|takeover| takeover.is_failover)
-        || has_source_failed
-        || previous.as_ref().is_some_and(|(from, _)| is_node_impaired(alerts, state, group, from));
+    let kind = alerts.history.incidents.ongoing(group).map(|incident| incident.kind);
+    let is_failover = kind == Some(IncidentKind::Fault);
+    let is_takeover = is_failover || !(is_failback || kind == Some(IncidentKind::Planned));
 
     // A group that was already being taken over keeps its original source node.
     let from = match alerts.history.takeovers.remove(group) {
         Some(takeover) => Some(takeover.from),
-        None => previous
-            .map(|(from, _)| from)
-            .filter(|_| has_source_failed || !(was_requested || is_failback || is_planned)),
+        None => previous.filter(|_| is_takeover),
     };
     if let Some(from) = from.filter(|from| from != to) {
         let takeover = PendingTakeover { from, to: to.clone(), reason: reason.to_owned(), is_failover };
@@ -126,30 +105,10 @@ fn record_assignment(alerts: &mut Alerts, cluster: &Cluster, group: &GroupId, to
     alerts.history.last_owners.insert(group.clone(), (to.clone(), id));
 }
 
-fn has_group_failed_on(alerts: &Alerts, state: &ClusterState, group: &GroupId, node: &NodeName) -> bool {
-    let history = &alerts.history;
-    let is_failed = |id: &ResourceId| history.failed_resources.contains(&(id.clone(), node.clone()));
-    history.lost_nodes.contains(node)
-        || state.model.group(group).is_some_and(|spec| spec.resources.iter().any(|member| is_failed(&member.id)))
-}
-
-/// Returns true if the node has a fault that can drive the group away although the group itself has not failed. A failed
-/// resource of another group counts, because the two may be colocated.
-fn is_node_impaired(alerts: &Alerts, state: &ClusterState, group: &GroupId, node: &NodeName) -> bool {
-    let is_member = |id: &ResourceId| state.model.resource(id).is_some_and(|(owner, _)| owner.id == *group);
-    let has_fault = state.nodes.get(node).is_some_and(|node_state| {
-        node_state.unclean.is_some()
-            || node_state.ping_counts.0 < node_state.ping_counts.1
-            || node_state.unservable_resources.iter().any(is_member)
-    });
-    has_fault || alerts.history.failed_resources.iter().any(|(_, failed_on)| failed_on == node)
-}
-
 fn alert_resource_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, report: &Report) {
     let (resource, node) = (&report.resource, &report.node);
     let (action, code, message) = match &report.kind {
         ReportKind::Started => {
-            alerts.history.failed_resources.remove(&(resource.clone(), node.clone()));
             return alert_if_takeover_complete(alerts, cluster, now, resource);
         }
         ReportKind::Stopped
@@ -174,7 +133,6 @@ fn alert_resource_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp,
         }
     };
 
-    alerts.history.failed_resources.insert((resource.clone(), node.clone()));
     alerts.totals.count_failure(resource, action);
     if *node == *cluster.local() && alerts.history.alerted_failures.remove(&(resource.clone(), action)) {
         return;

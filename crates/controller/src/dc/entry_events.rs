@@ -9,7 +9,7 @@ use crate::fencing::losses::parse_legacy_fence_batch;
 use hearth_cib::{
     AttributeChange, Entry, FenceConfirmation, MaintenanceSubject, Override, Rejection, ReportKind, RequestLabel,
 };
-use hearth_control::EventAssignment;
+use hearth_control::{EventAssignment, IncidentKind};
 use hearth_types::fence::reset::decode_reset_time;
 use hearth_types::{GroupId, NodeName, OpAction, PermitKind, ResourceId, Timestamp};
 use std::collections::BTreeSet;
@@ -35,8 +35,9 @@ impl Dc {
             return;
         }
 
+        let history = &mut fx.alerts.history;
+        history.incidents.record_entry(cluster, &history.last_owners, entry);
         report_entry(cluster, fx, now, entry);
-        self.stop_reasons.record_entry(now, entry);
         self.count_flaps(cluster, fx, now, entry);
     }
 }
@@ -296,7 +297,9 @@ fn report_assignment(
         false => format!("{label} will run on {node}: {reason}."),
     };
     fx.events.note(now, Severity::Info, "group-assigned", group, text);
-    fx.events.attach_assignment(EventAssignment { node: node.to_string(), reason });
+    let after_fault =
+        fx.alerts.history.incidents.ongoing(group).is_some_and(|incident| incident.kind == IncidentKind::Fault);
+    fx.events.attach_assignment(EventAssignment { node: node.to_string(), reason, after_fault });
 }
 
 fn move_requested_event(names: &[&str], requester: &str) -> (Severity, &'static str, String, String) {

@@ -11,7 +11,6 @@ pub(crate) mod last_resort;
 pub(crate) mod node_loss;
 mod placement_expiry;
 pub(crate) mod plans;
-mod stop_reasons;
 mod throttle;
 
 use crate::cluster::Cluster;
@@ -19,7 +18,6 @@ use crate::dc::failure_expiry::FailureAges;
 use crate::dc::flap_damping::FlapDamping;
 use crate::dc::placement_expiry::AcceptedFailures;
 use crate::dc::plans::PlanningState;
-use crate::dc::stop_reasons::StopReasons;
 use hearth_scheduler::LiveView;
 use hearth_types::{EpochName, Index, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -43,8 +41,6 @@ pub(crate) struct Dc {
     #[serde(default)]
     #[serde(rename = "placements")]
     placement_count: u64,
-    #[serde(default, skip_serializing_if = "StopReasons::is_empty")]
-    stop_reasons: StopReasons,
     #[serde(default, skip_serializing_if = "AcceptedFailures::is_empty")]
     accepted_failures: AcceptedFailures,
     /// The groups that remain to be planned.
@@ -65,10 +61,6 @@ impl Dc {
 
     pub(crate) fn flap_damping(&self) -> &FlapDamping {
         &self.flap_damping
-    }
-
-    pub(crate) fn stop_reasons(&self) -> &StopReasons {
-        &self.stop_reasons
     }
 
     pub(crate) fn planning(&self) -> &PlanningState {

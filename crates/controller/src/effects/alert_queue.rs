@@ -3,6 +3,7 @@
 
 use crate::effects::alert::Alert;
 use crate::effects::totals::FailureTotals;
+use crate::incidents::Incidents;
 use hearth_cib::{ClusterState, MemberState};
 use hearth_types::{AlertId, AssignmentId, GroupId, Incarnation, NodeName, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -185,9 +186,8 @@ pub(crate) struct AlertHistory {
     pub last_owners: BTreeMap<GroupId, (NodeName, AssignmentId)>,
     #[serde(rename = "taking")]
     pub takeovers: BTreeMap<GroupId, PendingTakeover>,
-    /// The resources that have failed on a node, and have not been started there since.
-    #[serde(rename = "failed")]
-    pub failed_resources: BTreeSet<(ResourceId, NodeName)>,
+    #[serde(default, skip_serializing_if = "Incidents::is_empty")]
+    pub incidents: Incidents,
     /// The local failures about which this node has already alerted by itself.
     #[serde(rename = "told")]
     pub alerted_failures: BTreeSet<(ResourceId, OpAction)>,
@@ -198,11 +198,12 @@ impl AlertHistory {
         self.silent_peers.values().min().copied()
     }
 
-    /// Records the owners of the groups in an epoch that this node has joined.
+    /// Records the owners of the groups in an epoch that this node has joined, whose earlier entries it may have missed.
     pub(crate) fn record_owners(&mut self, state: &ClusterState) {
         for (group, assignment) in &state.assignments {
-            self.last_owners.entry(group.clone()).or_insert((assignment.node.clone(), assignment.id));
+            self.last_owners.insert(group.clone(), (assignment.node.clone(), assignment.id));
         }
+        self.incidents.recheck_all();
     }
 
     /// Initializes the history at startup. The previous incarnation has already alerted about the nodes that are lost

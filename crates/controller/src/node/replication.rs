@@ -44,7 +44,7 @@ impl Node {
     }
 
     fn apply_log_outputs(&mut self, now: Timestamp, items: Vec<LogOutput>) -> bool {
-        let mut changed = false;
+        let (mut changed, mut has_new_epoch) = (false, false);
         let mut first_applied = None;
         for item in items {
             match item {
@@ -79,7 +79,7 @@ impl Node {
                     self.dc.report_applied_entry(&self.cluster, &mut self.fx, now, &entry, rejection);
                 }
                 LogOutput::EpochBegan { epoch, voters } => {
-                    changed = true;
+                    (changed, has_new_epoch) = (true, true);
                     self.begin_epoch(now, &epoch, &voters);
                 }
             }
@@ -89,6 +89,12 @@ impl Node {
             send_decided_to_learners(&mut self.cluster, first_applied);
         }
 
+        if let Some(state) = self.cluster.cluster_state().filter(|_| changed) {
+            if has_new_epoch {
+                self.fx.alerts.history.record_owners(state);
+            }
+            self.fx.alerts.history.incidents.end_incidents(state);
+        }
         if changed {
             self.fx.state_changed = true;
             self.cluster.update_generations();
@@ -115,9 +121,6 @@ impl Node {
         // No entry records the change that the new epoch itself represents.
         if let Some(index) = self.cluster.cluster_state().and_then(ClusterState::epoch_change_index) {
             self.requests.note_state_change(now, index);
-        }
-        if let Some(state) = self.cluster.cluster_state() {
-            self.fx.alerts.history.record_owners(state);
         }
 
         self.cluster.forget_proposals();

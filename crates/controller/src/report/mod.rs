@@ -15,14 +15,16 @@ pub(crate) mod view;
 
 use crate::admin::maintenance::maintenance_views;
 use crate::cluster::Cluster;
+use crate::incidents::Interruption;
 use crate::lease::disk_lock::peer_tiebreaker_warning;
 use crate::report::summary::{Headline, describe_refused_packets};
 use crate::report::view::ReportContext;
 use hearth_cib::{ClusterState, Failure};
-use hearth_control::{EpochStatus, FailureView, InternalStatus, LastChange, PingView, Status};
+use hearth_control::{
+    EpochStatus, FailureView, GroupView, Incident, IncidentKind, InternalStatus, LastChange, PingView, RunState, Status,
+};
 use hearth_forecast::Forecast;
-use hearth_model::graph::NodeCheck;
-use hearth_types::{NodeName, OpAction, ResourceId, Timestamp};
+use hearth_types::{GroupId, NodeName, OpAction, ResourceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -42,21 +44,6 @@ fn ping_views(cluster: &Cluster, now: Timestamp) -> Vec<PingView> {
         heard_ms: age.map(|age| age.as_millis() as u64),
     };
     cluster.connectivity().ping_target_states(now, deadping).into_iter().map(view).collect()
-}
-
-/// Returns the failing node checks of each group as pairs of node and check, for [`InternalStatus::failed_checks`].
-fn failed_checks(cluster: &Cluster) -> BTreeMap<String, Vec<(String, String)>> {
-    let mut failed: BTreeMap<String, Vec<(String, String)>> = BTreeMap::new();
-    let Some(state) = cluster.cluster_state() else { return failed };
-    for (group, checks) in cluster.graph().checks() {
-        for NodeCheck { attribute, .. } in checks {
-            let fails = |node: &&NodeName| NodeCheck::parse_result(state.attribute(node, attribute)) == Some(false);
-            for node in state.node_order.iter().filter(fails) {
-                failed.entry(group.to_string()).or_default().push((node.to_string(), attribute.clone()));
-            }
-        }
-    }
-    failed
 }
 
 /// Returns the groups that have been assigned since this node joined, for [`InternalStatus::assigned_since_join`].
@@ -147,18 +134,36 @@ impl ReportContext<'_> {
         status.health = health;
         status.summary = details.iter().fold(service_sentence.clone(), |text, sentence| format!("{text} {sentence}"));
         let member = state.and_then(|state| state.nodes.get(self.cluster.local()));
+        let incidents = status.groups.iter().filter_map(|group| Some((group.id.clone(), self.incident_of(group)?)));
+        let incidents: BTreeMap<String, Incident> = incidents.collect();
+        let has_fault = |group: &&GroupView| incidents.get(&group.id).is_some_and(|it| it.kind == IncidentKind::Fault);
+        let interrupted = status.groups.iter().filter(|group| group.is_down()).filter(has_fault);
+        status.interrupted_by_fault = interrupted.map(|group| group.id.clone()).collect();
         status.internal = InternalStatus {
             awaits_admission: member.is_some_and(|node| node.incarnation != self.cluster.incarnation()),
             has_left: member.is_some_and(|node| node.member == hearth_cib::MemberState::Left),
             service: service_sentence,
             details,
-            stop_reasons: self.dc.stop_reasons().recent_reasons(now),
+            incidents,
             assigned_since_join: assigned_since_join(self.cluster),
-            is_reconfigured: self.dc.stop_reasons().is_reconfigured(now),
             is_merging: self.cluster.replica().has_unmerged_changes(),
-            failed_checks: failed_checks(self.cluster),
         };
         status
+    }
+
+    /// Returns the latest incident of a group. For a group that is down, it includes what the log does not show yet, or cannot
+    /// show without a quorum.
+    fn incident_of(&self, group: &GroupView) -> Option<Incident> {
+        let (id, history) = (GroupId::from(group.id.as_str()), &self.fx.alerts.history);
+        let owner = history.last_owners.get(&id).filter(|_| group.state != RunState::Started);
+        let Some((owner, _)) = owner else { return history.incidents.latest(&id).cloned() };
+
+        let mut reports = self.resources.executor().unconfirmed_reports().filter(|report| report.kind.is_failure());
+        let failure = reports.find(|report| {
+            owner == self.cluster.local() && group.resources.iter().any(|id| id == report.resource.as_str())
+        });
+        let failure = failure.and_then(|report| Interruption::from_report(&report.resource, &report.kind));
+        history.incidents.explain(self.cluster, &id, owner, failure.unwrap_or(Interruption::Other))
     }
 
     fn status_notes(&self, now: Timestamp) -> Vec<String> {

@@ -42,7 +42,7 @@ const MOVED_FIELDS: [(&str, &str, &str); 2] =
     [("alone", "peer_addresses", "cluster"), ("keeping", "announce_burst", "fx")];
 
 /// The fields that 0.1.0 did not have.
-const NEW_FIELDS: [&str; 15] = [
+const NEW_FIELDS: [&str; 14] = [
     "cluster boot_wall_ms",
     "cluster counted_before",
     "cluster failed_at",
@@ -51,7 +51,6 @@ const NEW_FIELDS: [&str; 15] = [
     "dc configured",
     "dc placements",
     "dc plans",
-    "dc stop_reasons",
     "resources attributes",
     "resources notices",
     "resources watched_said",
@@ -92,10 +91,7 @@ fn checkpoint_of_0_1_0_restores_the_same_controller() {
         let resumed = resume(&legacy_checkpoint(controller, held, used_on)).unwrap_or_else(|error| panic!("{error}"));
         let mut expected = state_as_json(controller).expect("an idle controller");
         expected["fencing"]["right"] = serde_json::from_str(right).expect("JSON");
-        expected["dc"]
-            .as_object_mut()
-            .expect("a struct")
-            .retain(|name, _| !["configured", "stop_reasons"].contains(&name.as_str()));
+        expected["dc"].as_object_mut().expect("a struct").remove("configured");
         let resumed = state_as_json(&resumed).expect("an idle controller");
         // The planner's budgets are reset.
         expected["dc"]["plans"] = resumed["dc"]["plans"].clone();

@@ -5,7 +5,6 @@
 //! the meantime. Otherwise it counts as down since the node's last observation, as after a power cut of the whole
 //! cluster. The other nodes report the outages that they saw in the meantime, also to a node that was only frozen.
 
-mod cause;
 mod failover;
 mod shared;
 
@@ -15,9 +14,9 @@ use crate::messages::LoopSender;
 use crate::os::clock;
 use crate::persistence::vault;
 use crate::resources::readiness::ReadinessTester;
-use cause::{FailureCounts, OutageDiagnosis, OutageEvidence};
 use hearth_control::{
-    AvailabilityView, FailoverView, GroupHealth, GroupView, OutageView, Reply, Request, RunState, Status,
+    AvailabilityView, FailoverView, GroupHealth, GroupView, Incident, IncidentKind, OutageView, Reply, Request,
+    RunState, Status,
 };
 use hearth_controller::Input;
 use serde::{Deserialize, Serialize};
@@ -188,9 +187,9 @@ struct GroupHistory {
     /// True if a peer has reported an outage for a time in which this node saw the group running.
     #[serde(skip)]
     has_correction: bool,
-    /// The diagnosis of the last outage, while later facts may still add to it.
+    /// The kind of the last outage's cause, while its incident may still add to that cause.
     #[serde(skip)]
-    diagnosis: Option<OutageDiagnosis>,
+    cause_kind: Option<IncidentKind>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -234,7 +233,7 @@ impl GroupHistory {
     /// Stops tracking a clone instance that its clone does not currently need, and keeps its history. Returns true if
     /// this ended an outage.
     fn suspend_tracking(&mut self, now_ms: u64) -> bool {
-        (self.last_location, self.diagnosis) = (None, None);
+        (self.last_location, self.cause_kind) = (None, None);
         let open = self.outages.last_mut().filter(|outage| outage.to_ms.is_none());
         open.map(|outage| outage.to_ms = Some(now_ms.max(outage.from_ms))).is_some()
     }
@@ -265,9 +264,9 @@ pub(crate) struct Availability {
     /// The first time after the last unobserved period at which all nodes were online.
     #[serde(skip)]
     all_online_since_ms: Option<u64>,
-    /// The failures in the previous status.
+    /// The index of the log in the previous status.
     #[serde(skip)]
-    failures: FailureCounts,
+    applied: u64,
     /// The groups as of the last change of the configuration.
     #[serde(skip)]
     configured_groups: Vec<GroupView>,
@@ -338,7 +337,8 @@ impl Availability {
             let node = status.nodes.iter().find(|node| node.name == *name);
             now_ms.saturating_sub(node.and_then(|node| node.heard_ms).unwrap_or(0))
         };
-        let (probing, evidence) = (probing_groups(status), OutageEvidence::collect(status, &mut self.failures));
+        let (probing, previous_index) = (probing_groups(status), std::mem::replace(&mut self.applied, status.applied));
+        let is_new = |incident: &&Incident| incident.ended_at.is_none_or(|index| index > previous_index);
 
         for group in &status.groups {
             if group.health == Some(GroupHealth::Spare) {
@@ -370,11 +370,12 @@ impl Availability {
             if old_node.as_ref() == Some(&status.local) {
                 history.last_ran_ms = Some(now_ms);
             }
-            let diagnose = || evidence.diagnose(group, old_node.clone());
+            let incident = status.internal.incidents.get(&group.id).filter(is_new);
+            let kind = incident.map_or(IncidentKind::Unknown, |incident| incident.kind);
 
             // If the group had to be started after this node joined, it was down until then. The exception is a group
             // that the cluster was only moving.
-            let is_planned = status.internal.stop_reasons.contains_key(&group.id);
+            let is_planned = kind == IncidentKind::Decision;
             let was_down = old.is_none() && has_resumed && status.internal.assigned_since_join.contains(&group.id);
             let interval = match (old, location) {
                 (None, Location::Node(_)) if was_down && !is_planned => Some((last_seen_ms, Some(now_ms))),
@@ -385,7 +386,7 @@ impl Availability {
                 (None, Location::Nowhere) => Some((last_seen_ms, None)),
                 // Both sides of a split were running the group, so there was no outage.
                 (Some(Location::Node(old)), Location::Node(_))
-                    if last_heartbeat_ms(&old) == now_ms && !diagnose().0.is_explained() =>
+                    if last_heartbeat_ms(&old) == now_ms && kind == IncidentKind::Unknown =>
                 {
                     None
                 }
@@ -396,10 +397,10 @@ impl Availability {
 
             if let Some((from_ms, to_ms)) = interval {
                 history.has_unreported_outage |= is_any_node_offline || has_resumed;
-                history.record_outage(from_ms, to_ms, diagnose);
+                history.record_outage(from_ms, to_ms, old_node, incident);
                 history.prune_outages(now_ms);
             }
-            changed |= history.update_cause(&evidence, group) || interval.is_some();
+            changed |= history.follow_incident(incident) || interval.is_some();
         }
 
         if has_resumed {
@@ -440,22 +441,39 @@ pub(crate) fn save_history(state_dir: &Path, text: &str, encrypt: bool) -> std::
 }
 
 impl GroupHistory {
-    /// Ends the outage that is in progress, or adds a new one if there is none.
-    fn record_outage(
-        &mut self,
-        from_ms: u64,
-        to_ms: Option<u64>,
-        diagnose: impl FnOnce() -> (OutageDiagnosis, String),
-    ) {
+    /// Ends the outage that is in progress, or adds a new one if there is none. `node` is where this daemon last saw the
+    /// group running.
+    fn record_outage(&mut self, from_ms: u64, to_ms: Option<u64>, node: Option<String>, incident: Option<&Incident>) {
         match self.outages.last_mut().filter(|last| last.to_ms.is_none()) {
             Some(last) => last.to_ms = to_ms.map(|to| to.max(last.from_ms)),
             None => {
                 let from_ms = from_ms.max(self.since_ms);
-                let (diagnosis, cause) = diagnose();
-                self.diagnosis = Some(diagnosis);
+                let is_decided = incident.is_some_and(|incident| incident.kind == IncidentKind::Decision);
+                self.cause_kind = (node.is_some() || is_decided).then_some(IncidentKind::Unknown);
+                let cause = match node {
+                    Some(node) => {
+                        incident.map_or_else(|| format!("it stopped running on {node}"), |it| it.cause.clone())
+                    }
+                    None => "it was already down when this node joined the cluster".to_owned(),
+                };
                 self.outages.push(Outage { from_ms, to_ms, cause, failover: None });
             }
         }
+    }
+
+    /// Copies the cause of the last outage from its incident. Returns true if the outage has changed.
+    fn follow_incident(&mut self, incident: Option<&Incident>) -> bool {
+        let (Some(kind), Some(outage)) = (&mut self.cause_kind, self.outages.last_mut()) else { return false };
+        let before = outage.clone();
+        if let Some(incident) = incident.filter(|incident| incident.kind >= (*kind).max(IncidentKind::Decision)) {
+            (*kind, outage.cause) = (incident.kind, incident.cause.clone());
+            if let (IncidentKind::Fault, Some(Location::Node(to))) = (incident.kind, &self.last_location) {
+                outage.failover =
+                    (incident.node != *to).then(|| FailoverView { from: incident.node.clone(), to: to.clone() });
+            }
+        }
+        self.cause_kind.take_if(|_| outage.to_ms.is_some());
+        *outage != before
     }
 
     fn view(&self, group: &str, now_ms: u64) -> AvailabilityView {

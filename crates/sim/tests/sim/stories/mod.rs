@@ -19,6 +19,7 @@ mod fenced_pairs;
 mod groups;
 mod idle_cost;
 mod idle_shortcut;
+mod incidents;
 mod large;
 mod lone_node_table;
 mod lone_start;

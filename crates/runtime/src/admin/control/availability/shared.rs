@@ -110,7 +110,7 @@ impl GroupHistory {
             return false;
         }
 
-        self.diagnosis = self.diagnosis.take().filter(|_| self.outages.last().is_some_and(|last| last.from_ms > end));
+        self.cause_kind = self.cause_kind.take().filter(|_| self.outages.last().is_some_and(|last| last.from_ms > end));
         self.outages.retain(|local| !overlaps(local));
         let index = self.outages.partition_point(|local| local.from_ms < outage.from_ms);
         self.outages.insert(index, outage);

@@ -1,7 +1,7 @@
 //! Tests of the availability figures across outages and restarts.
 
 use super::*;
-use hearth_control::{FailureView, NodeView};
+use hearth_control::NodeView;
 
 const HOUR_MS: u64 = DAY_MS / 24;
 const START_MS: u64 = 1_700_000_000_000;
@@ -41,7 +41,9 @@ fn status_at(hour: u64, state: &str, node: &str) -> Status {
         watchdog: None,
         reason: None,
     };
-    Status { wall_ms: START_MS + hour * HOUR_MS, groups: vec![group], nodes: vec![web1], ..Status::default() }
+    let status =
+        Status { wall_ms: START_MS + hour * HOUR_MS, groups: vec![group], nodes: vec![web1], ..Status::default() };
+    with_incident(status, IncidentKind::Fault, "web1 stopped responding", None)
 }
 
 fn after_restart(mut availability: Availability, hour: u64) -> Availability {
@@ -95,6 +97,7 @@ fn group_that_was_always_running_has_no_outage() {
     let mut availability = Availability::default();
     let on = |hour: u64, node: &str| {
         let mut status = status_at(hour, "started", node);
+        status.internal.incidents.clear();
         status.nodes[0] = NodeView { local: true, online: true, heard_ms: None, ..status.nodes[0].clone() };
         status
     };
@@ -106,6 +109,8 @@ fn group_that_was_always_running_has_no_outage() {
 /// Returns a status in which both nodes are online and the group has the member `db`.
 fn healthy_status(seconds: u64, state: &str, node: &str) -> Status {
     let mut status = status_at(0, state, node);
+    status.internal.incidents.clear();
+    status.applied = seconds;
     status.wall_ms += seconds * 1000;
     status.groups[0].resources = vec!["db".into()];
     let web1 = NodeView { online: true, state: "active".into(), heard_ms: Some(10), ..status.nodes[0].clone() };
@@ -113,18 +118,9 @@ fn healthy_status(seconds: u64, state: &str, node: &str) -> Status {
     status
 }
 
-fn with_failure(mut status: Status, action: &str, node: &str) -> Status {
-    status.failures.push(FailureView {
-        resource: "db".into(),
-        node: node.into(),
-        action: action.into(),
-        code: None,
-        message: "no licence\n failed!".into(),
-        count: 1,
-        wall_ms: status.wall_ms,
-        reported_ms: None,
-        expires_in_ms: None,
-    });
+fn with_incident(mut status: Status, kind: IncidentKind, cause: &str, ended_at: Option<u64>) -> Status {
+    let incident = Incident { node: "web1".into(), kind, cause: cause.into(), has_failed_recovery: false, ended_at };
+    status.internal.incidents.insert("web".into(), incident);
     status
 }
 
@@ -144,60 +140,24 @@ fn cause_and_failover(statuses: &[Status]) -> (String, Option<String>) {
 /// Harm: an outage is blamed on the reason for the group's placement, or a planned move is reported as a failover.
 #[test]
 fn an_outage_names_its_cause_and_only_a_fault_makes_a_failover() {
-    type Change = fn(&mut Status);
-    let cases: [(Change, &str, bool); 9] = [
-        (|status| status.nodes[0].online = false, "web1 stopped responding", true),
-        (|status| status.nodes[0].unservable = vec!["db".into()], "web1 lost the network link for db", true),
-        (
-            |status| (status.nodes[0].pings, status.nodes[1].pings) = (Some((0, 1)), Some((1, 1))),
-            "web1 reached only 0 of 1",
-            true,
-        ),
-        (|status| status.nodes[0].cannot_write = true, "web1 could not write its state", true),
-        (|status| *status = with_failure(status.clone(), "monitor", "web1"), "db failed on web1 (no licence)", true),
-        (
-            |status| (status.nodes[0].online, status.nodes[0].shut_down) = (false, true),
-            "hearthd was stopped on web1",
-            false,
-        ),
-        (|status| status.nodes[0].standby = true, "web1 was drained", false),
-        (|status| status.groups[0].requested_nodes = vec!["web2".into()], "planned move", false),
-        (|status| status.internal.stop_reasons = [("web".into(), "failback".into())].into(), "failback", false),
-    ];
-    for (change, expected, is_failover) in cases {
-        let mut down = healthy_status(10, "stopping", "web1");
-        change(&mut down);
-        let (cause, failover) =
-            cause_and_failover(&[healthy_status(0, "started", "web1"), down, healthy_status(20, "started", "web2")]);
-        assert!(cause.starts_with(expected), "{cause}");
-        let sentence = format!("Failed over from web1 to web2 at 22:13 UTC because {cause}.");
-        assert_eq!(failover, is_failover.then_some(sentence));
+    for kind in [IncidentKind::Fault, IncidentKind::Planned, IncidentKind::Decision] {
+        let (cause, failover) = cause_and_failover(&[
+            healthy_status(0, "started", "web1"),
+            with_incident(healthy_status(10, "stopping", "web1"), IncidentKind::Unknown, "it is not known yet", None),
+            with_incident(healthy_status(20, "started", "web2"), kind, "of this", Some(15)),
+        ]);
+        assert_eq!(cause, "of this");
+        let sentence = "Failed over from web1 to web2 at 22:13 UTC because of this.";
+        assert_eq!(failover.as_deref(), (kind == IncidentKind::Fault).then_some(sentence));
     }
 }
 
-/// Harm: a failure that was recovered just before is blamed for a planned move.
+/// Harm: a failure that was recovered just before is blamed for another outage.
 #[test]
-fn an_earlier_failure_is_not_the_cause() {
-    let [up, mut down] = [healthy_status(0, "started", "web1"), healthy_status(5, "stopping", "web1")]
-        .map(|status| with_failure(status, "monitor", "web1"));
-    down.nodes[0].standby = true;
-    assert_eq!(cause_and_failover(&[up, down]).0, "web1 was drained");
-}
-
-/// Harm: a resource fails before the failure reaches the cluster state, and the cause of the outage stays unknown. Or
-/// the restart then fails for hours, and the cause does not mention that.
-#[test]
-fn failures_that_are_reported_later_complete_the_cause() {
-    let crashed = |seconds| with_failure(healthy_status(seconds, "failed", "web1"), "monitor", "web1");
-    let broken = with_failure(crashed(60), "start", "web1");
-    let (cause, failover) = cause_and_failover(&[
-        healthy_status(0, "started", "web1"),
-        healthy_status(10, "failed", "web1"),
-        crashed(11),
-        broken,
-    ]);
-    assert_eq!(cause, "db failed on web1 (no licence), and then db failed to start on web1 (no licence)");
-    assert_eq!(failover, None);
+fn an_earlier_incident_is_not_the_cause() {
+    let statuses = [healthy_status(3, "started", "web1"), healthy_status(5, "stopping", "web1")]
+        .map(|status| with_incident(status, IncidentKind::Fault, "db failed", Some(3)));
+    assert_eq!(cause_and_failover(&statuses).0, "it stopped running on web1");
 }
 
 /// Harm: the first line of the status reports a failover for a year, or drops it while the failed node is still down.

@@ -1,0 +1,61 @@
+//! Every node names the same cause for an interruption, and only a fault counts as a failover.
+
+use crate::stories::cluster::{A, B, IP, TestCluster, address, group, ms, script};
+use hearth_control::IncidentKind::{self, Fault, Planned};
+use hearth_sim::agent::AgentFault;
+use hearth_sim::layout::LinkKind;
+use hearth_sim::{Act, FeatureAct, Layout};
+
+fn serving_pair() -> TestCluster {
+    let configure = |layout: &mut Layout| (layout.links, layout.auto_failback) = (vec![LinkKind::Network; 2], false);
+    let mut cluster =
+        TestCluster::with_layout(2, vec![group(&["a"], vec![address(IP), script("web")])], configure).start_serving();
+    cluster.run(ms(3000));
+    cluster
+}
+
+/// Waits until the group is running on b, and compares the incident on each running daemon.
+fn assert_incident(cluster: &mut TestCluster, kind: IncidentKind, cause: &str) {
+    cluster.wait_for(ms(20_000), "web is running on b", |cluster| cluster.is_running(B, "web"));
+    cluster.run(ms(1000));
+    for status in [A, B].into_iter().filter_map(|node| cluster.site.status(node)) {
+        let incident = &status.internal.incidents[IP];
+        assert!(incident.cause.starts_with(cause), "{}: {incident:?}", status.local);
+        assert_eq!((&*incident.node, incident.kind, incident.ended_at.is_some()), ("a", kind, true), "{cause}");
+    }
+    let assignment = cluster.events(B).rev().find_map(|(_, event)| event.assignment.as_ref()).unwrap();
+    assert_eq!(assignment.after_fault, kind == Fault, "{cause}");
+}
+
+#[test]
+fn an_interruption_names_its_cause() {
+    for (act, kind, cause) in [
+        (Act::PowerOff(A), Fault, "a stopped responding"),
+        (Act::Pull { node: A, link: 0 }, Fault, "a lost the network link for 10.0.0.50"),
+        (Act::Stop(A), Planned, "hearthd was stopped on a"),
+        (Act::Feature(B, FeatureAct::NodeStandby(A, true)), Planned, "a was drained"),
+        (Act::Standby(A), Planned, "planned move"),
+    ] {
+        let mut cluster = serving_pair();
+        cluster.act(&act);
+        assert_incident(&mut cluster, kind, cause);
+    }
+}
+
+#[test]
+fn a_failed_restart_completes_the_cause() {
+    let mut cluster = serving_pair();
+    cluster.set_agent_fault(A, "web", Some(AgentFault::FailStart));
+    cluster.act(&Act::ResourceDies { node: A, resource: "web".into() });
+    assert_incident(&mut cluster, Fault, "web failed on a (it is not running), and then web failed to start on a (");
+}
+
+#[test]
+fn a_failure_that_was_recovered_is_not_blamed_for_a_planned_move() {
+    let mut cluster = serving_pair();
+    cluster.act(&Act::ResourceDies { node: A, resource: "web".into() });
+    cluster.wait_for(ms(20_000), "b sees the fault", |cluster| cluster.status(B).interrupted_by_fault == [IP]);
+    cluster.wait_for(ms(20_000), "web has recovered", |cluster| cluster.status(B).interrupted_by_fault.is_empty());
+    cluster.act(&Act::Standby(A));
+    assert_incident(&mut cluster, Planned, "planned move");
+}
