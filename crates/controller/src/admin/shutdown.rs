@@ -33,9 +33,11 @@ fn can_agree_with_peers(cluster: &Cluster) -> bool {
             cluster.cluster_state().is_some_and(|state| state.voters.len() > 1) && cluster.replica().is_voter()
         }
         ClusterMode::Majority => {
-            // The previous DC knows of no DC during an election, while the other voters still name it.
-            let followers = cluster.count_voters(true, |heartbeat| heartbeat.dc.as_ref() == Some(cluster.local()));
-            (cluster.has_quorum() || cluster.is_majority(followers)) && cluster.replica().is_member()
+            // No node may know of a DC during an election, which takes less than `deadtime`.
+            let is_recent = |at| cluster.last_wake_at().since(at) < cluster.config().cluster.timing.deadtime;
+            let is_electing = cluster.shutdown().is_some_and(|shutdown| shutdown.quorum_lost_at.is_none_or(is_recent))
+                && cluster.is_majority(cluster.count_voters(true, |_| true));
+            (cluster.has_quorum() || is_electing) && cluster.replica().is_member()
         }
     };
     agrees && cluster.disk_error().is_none() && cluster.members().peers().any(|(_, peer)| peer.is_alive())
@@ -125,6 +127,8 @@ pub(crate) fn request_leave(
     now: Timestamp,
     shutdown: &mut Shutdown,
 ) -> LeaveStatus {
+    shutdown.quorum_lost_at =
+        (cluster.is_majority_mode() && !cluster.has_quorum()).then(|| shutdown.quorum_lost_at.unwrap_or(now));
     let can_agree = can_agree_with_peers(cluster) && !join_wait_expired(cluster, now, shutdown.since);
     let stays = |(name, peer): (&NodeName, &PeerView)| peer.is_alive() && !cluster.leaving().contains(name);
     let has_successor = can_agree && cluster.members().peers().any(stays);

@@ -225,6 +225,9 @@ pub(crate) struct Shutdown {
     /// The time of the last request to the DC for permission to leave.
     #[serde(rename = "said_at")]
     pub requested_at: Timestamp,
+    /// The time since which this node has had no quorum, with three or more nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quorum_lost_at: Option<Timestamp>,
     pub halted: bool,
     /// Set by `hearth stop --all`.
     #[serde(default)]

@@ -38,6 +38,7 @@ impl Cluster {
             resources_stopped: false,
             leave_at: None,
             requested_at: Timestamp::ZERO,
+            quorum_lost_at: None,
             halted: false,
             cluster_wide: None,
         });

@@ -158,7 +158,11 @@ impl<'a> PlacementContext<'a> {
         engine.restrict_promotion_scores(&self.assumptions.role_only_clones);
         for index in self.undecided_clones {
             let unit = &self.model.units[*index];
-            let primaries = self.current_occupancy(unit).promoted.into_iter();
+            // If there is a role for every instance, a primary that moves will be promoted on its new node too.
+            let (current, roles) = (self.current_occupancy(unit).promoted, self.promoted_roles(unit).len());
+            let promotes_all = !current.is_empty()
+                && unit.meta(&self.model.defaults).clone_max.is_some_and(|max| max as usize <= roles);
+            let primaries = (0..state.node_order.len()).filter(|node| promotes_all || current.contains(node));
             let is_starting = |node: usize| self.is_instance_starting(unit, &state.node_order[node]);
             engine.keep_promotions(*index, primaries.map(|node| (node, is_starting(node))).collect());
         }

@@ -21,6 +21,10 @@ fn no_fixed_race_is_lost_again() {
     for seed in [429, 604] {
         assert_seeds_pass(RACES, |plan| CrmPlan { seed, ..plan });
     }
+    let moving_primary = (124_442, "a group makes room for one that then follows a moving primary to another node");
+    for seed in [moving_primary.0, 2, 3] {
+        assert_seeds_pass(&[moving_primary], |plan| CrmPlan { seed, ..without_features(plan) });
+    }
 }
 
 #[test]
@@ -30,13 +34,15 @@ fn no_fixed_seed_fails_again_if_stopped_instances_lose_their_scores() {
 
 #[test]
 fn no_fixed_seed_fails_again_without_features() {
-    assert_seeds_pass(WITHOUT_FEATURES, |mut plan| {
-        plan.episodes.retain(|episode| match &episode.event {
-            PlanEvent::Act(Act::Feature(_, FeatureAct::Move(group, _))) => plan.design.unit(group).is_some(),
-            event => !matches!(event, PlanEvent::Act(_)),
-        });
-        CrmPlan { features: None, ..plan }
+    assert_seeds_pass(WITHOUT_FEATURES, without_features);
+}
+
+fn without_features(mut plan: CrmPlan) -> CrmPlan {
+    plan.episodes.retain(|episode| match &episode.event {
+        PlanEvent::Act(Act::Feature(_, FeatureAct::Move(group, _))) => plan.design.unit(group).is_some(),
+        event => !matches!(event, PlanEvent::Act(_)),
     });
+    CrmPlan { features: None, ..plan }
 }
 
 const AS_DRAWN: &[(u64, &str)] = &[
@@ -159,7 +165,6 @@ const WITHOUT_FEATURES: &[(u64, &str)] = &[
     (112_633, "a primary is demoted and promoted again while an instance of another clone is starting"),
     (118_534, "a replica moves when a group that avoids the primary becomes unmanaged"),
     (122_710, "a reload releases a stop before the start that is ordered before it has ended"),
-    (124_442, "a group makes room for one that then follows a moving primary to another node"),
     (126_280, "after a colocation is added, a clone stops before its dependent on another node"),
     (128_065, "a dependent starts on an unmanaged primary that is known to be dead"),
     (128_862, "a start does not wait for the stop of a later group member on another node"),
