@@ -69,7 +69,7 @@ fn run_daemon(options: Options) -> ExitCode {
 
     let node = options.node.as_deref();
     let loaded = if options.check { load_config(&dirs, node).map(Some) } else { wait_for_names(&dirs, node) };
-    let config = match loaded {
+    let loaded = match loaded {
         Ok(None) => {
             return exit::report_exit(
                 started_at,
@@ -78,9 +78,9 @@ fn run_daemon(options: Options) -> ExitCode {
             )
             .into();
         }
-        Ok(Some((config, notes))) => {
-            print_error(&notes);
-            config
+        Ok(Some(loaded)) => {
+            print_error(&loaded.notes);
+            loaded
         }
         Err(DaemonError::Diagnostics(text)) => {
             print_error(&text);
@@ -93,11 +93,11 @@ fn run_daemon(options: Options) -> ExitCode {
         return ExitCode::SUCCESS;
     }
 
-    if let Err(error) = hearth_runtime::director::install_backend(&dirs, &config.cluster.local) {
+    if let Err(error) = hearth_runtime::director::install_backend(&dirs, &loaded.config.cluster.local) {
         return report_failure(&format!("cannot manage virtual servers: {error}"));
     }
     let commit = Some(env!("HEARTH_BUILD_COMMIT")).filter(|commit| !commit.is_empty());
-    let result = run(config, dirs, options.node, env!("CARGO_PKG_VERSION"), commit, options.adopt);
+    let result = run(loaded, dirs, options.node, env!("CARGO_PKG_VERSION"), commit, options.adopt);
     exit::report_exit(started_at, options.supervised, result).into()
 }
 

@@ -19,6 +19,7 @@ impl ClusterState {
             || self.graph != old.graph
             || self.overrides != old.overrides
             || self.wire_version != old.wire_version
+            || self.harmful_starts().count() != old.harmful_starts().count()
             || !same_nodes
         {
             return None;

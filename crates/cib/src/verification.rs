@@ -9,7 +9,7 @@ use hearth_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterState, IndexedModel, Rejection};
+use crate::{ClusterState, Failure, IndexedModel, Rejection};
 
 /// The first wire version in which the cluster verifies and reverts changes.
 pub const VERIFICATION_WIRE_VERSION: u8 = 7;
@@ -67,7 +67,33 @@ pub enum VerificationStage {
     Reverting,
 }
 
+impl ChangeVerification {
+    /// Returns true if a group was running before the change, and has not failed by itself since. A failed monitor shows that the
+    /// change has not interrupted the group, or that the group has started with it.
+    pub fn watches(&self, state: &ClusterState, group: &GroupSpec) -> bool {
+        let mut failures = state.failures.iter().filter(|(_, failure)| failure.index > self.began_at_index);
+        (self.running_groups.contains(&group.id) || self.moving_groups.contains(&group.id))
+            && state.maintenance_of(&group.id).is_none()
+            && !failures.any(|((id, _, action), _)| {
+                *action == OpAction::Monitor && group.resources.iter().any(|member| member.id == *id)
+            })
+    }
+}
+
 impl ClusterState {
+    /// Returns the failed starts for which the latest change is being reverted, each with its group, resource and node.
+    pub fn harmful_starts(&self) -> impl Iterator<Item = (&GroupSpec, &ResourceId, &NodeName, &Failure)> {
+        let verification = self.versions.verification.iter().filter(|it| it.stage != VerificationStage::Installing);
+        verification.flat_map(move |verification| {
+            self.failures.iter().filter_map(move |((id, node, action), failure)| {
+                let is_new = *action == OpAction::Start && failure.index > verification.began_at_index;
+                let (group, _) =
+                    self.model.resource(id).filter(|(group, _)| is_new && verification.watches(self, group))?;
+                Some((group, id, node, failure))
+            })
+        })
+    }
+
     /// Begins to verify the change that the same batch has committed.
     pub(crate) fn begin_verification(&mut self, fallback: &RevertTarget) -> Result<(), Rejection> {
         self.require_wire_version(VERIFICATION_WIRE_VERSION)?;

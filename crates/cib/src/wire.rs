@@ -1,6 +1,6 @@
 //! The wire version in use, which is raised when every node supports the next one and is never lowered (R-WIRE-6).
 
-use hearth_types::PermitKind;
+use hearth_types::{MembershipGeneration, NodeName, PermitKind};
 
 use crate::state::MemberState;
 use crate::{ChangeKind, ClusterState, Rejection, VersionSupport};
@@ -49,7 +49,7 @@ impl ClusterState {
         if let Some(voter) = self.voters.iter().find(|voter| !self.nodes.contains_key(&voter.name)) {
             return Err(Rejection::UnknownNode { node: voter.name.clone() });
         }
-        for (name, node) in &self.nodes {
+        for (name, node) in self.nodes_deciding_version() {
             if node.member != MemberState::Admitted {
                 return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
             }
@@ -64,5 +64,12 @@ impl ClusterState {
         self.wire_version = version;
         self.record_change(ChangeKind::ProtocolRaised, &[&version]);
         Ok(())
+    }
+
+    /// Returns the nodes that must support a new protocol version: all of them, or the only one that has ever been a member.
+    pub fn nodes_deciding_version(&self) -> impl Iterator<Item = (&NodeName, &crate::NodeState)> {
+        let has_joined = |node: &crate::NodeState| node.generation != MembershipGeneration::default();
+        let is_alone = self.voters.len() == 1 && self.nodes.values().filter(|node| has_joined(node)).count() == 1;
+        self.nodes.iter().filter(move |(_, node)| !is_alone || has_joined(node))
     }
 }

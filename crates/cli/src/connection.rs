@@ -221,6 +221,7 @@ pub(crate) fn reply_error(reply: &Reply) -> CliError {
             let error = CliError::new(Exit::Error, format!("failed: {reason}"));
             help.iter().fold(error, |error, line| error.help(line.as_str()))
         }
+        Reply::ChangeFailed { error } => error.clone().into(),
         _ => CliError::new(Exit::Error, "hearthd sent an unexpected response")
             .help("hearth and hearthd are probably different versions"),
     }

@@ -1,5 +1,6 @@
 //! The exit codes and the error type of the command-line tool.
 
+use hearth_control::{ChangeError, ChangeErrorKind};
 use hearth_display::{sanitize, sanitize_lines};
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -36,6 +37,17 @@ pub(crate) struct CliError {
     pub(crate) help: Vec<String>,
     /// True if the daemon is running but did not respond in time.
     pub(crate) is_timeout: bool,
+}
+
+impl From<ChangeError> for CliError {
+    fn from(ChangeError { kind, text, help }: ChangeError) -> CliError {
+        let exit = match kind {
+            ChangeErrorKind::Refused => Exit::Configuration,
+            ChangeErrorKind::NoQuorum => Exit::NoQuorum,
+            ChangeErrorKind::Overtaken | ChangeErrorKind::Failed => Exit::Error,
+        };
+        CliError { help, ..CliError::new(exit, text) }
+    }
 }
 
 impl CliError {

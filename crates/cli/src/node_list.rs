@@ -1,6 +1,5 @@
 //! `hearth node add` and `hearth node remove`. Both first show how failover will change.
 
-use crate::apply::with_history_entry;
 use crate::commands::send_command;
 use crate::connection::{RESPONSE_TIMEOUT, print_reply, query};
 use crate::error::{CliError, Exit};
@@ -70,9 +69,7 @@ pub(crate) fn add_node(socket: &Path, options: &NodeAddOptions) -> Result<Exit, 
     confirm_change(socket, &change, options.yes)?;
 
     let request = Request::NodeAdd { node: options.node.clone(), ucast };
-    let mut reply = with_history_entry(socket, "hearth node add", || {
-        send_command(socket, &request, Duration::from_secs(options.timeout))
-    })?;
+    let mut reply = send_command(socket, &request, Duration::from_secs(options.timeout))?;
     match (&mut reply, &mirrored) {
         // The notes list manual steps that `--ssh` performs automatically.
         (Reply::Done { notes, .. }, _) if new_node.is_some() => notes.clear(),
@@ -113,8 +110,7 @@ pub(crate) fn remove_node(socket: &Path, options: &NodeRemoveOptions) -> Result<
     confirm_change(socket, &change, options.yes)?;
 
     let request = Request::NodeRemove { node: options.node.clone() };
-    let send_request = || send_command(socket, &request, Duration::from_secs(options.timeout));
-    print_reply(with_history_entry(socket, "hearth node remove", send_request)?)
+    print_reply(send_command(socket, &request, Duration::from_secs(options.timeout))?)
 }
 
 /// Prints how the new node list will change failover. If the protection gets weaker and stdin is a terminal, asks for
@@ -139,7 +135,7 @@ fn confirm_change(socket: &Path, change: &NodeListChange, yes: bool) -> Result<(
 
     let failover = compare_failover(&old, &new);
     write_stdout(&format_section("failover", &failover.lines))?;
-    if failover.is_weaker && !yes && std::io::stdin().is_terminal() && !ask_confirmation(true)? {
+    if failover.is_weaker && !yes && std::io::stdin().is_terminal() && !ask_confirmation("apply", true)? {
         return Err(CliError::new(Exit::Negative, "not confirmed: nothing was changed"));
     }
     Ok(())

@@ -26,11 +26,11 @@ pub(crate) fn write_unmasked(text: &str) -> Result<bool, CliError> {
 }
 
 /// Asks on the terminal whether to proceed. Returns false if no prompt is possible.
-pub(crate) fn ask_confirmation(can_prompt: bool) -> Result<bool, CliError> {
+pub(crate) fn ask_confirmation(verb: &str, can_prompt: bool) -> Result<bool, CliError> {
     if !can_prompt || !std::io::stdin().is_terminal() {
         return Ok(false);
     }
-    write_stdout("apply? [y/N] ")?;
+    write_stdout(&format!("{verb}? [y/N] "))?;
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
     Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))

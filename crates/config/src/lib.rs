@@ -66,7 +66,7 @@ pub use interface_names::InterfaceNames;
 pub use node_lines::{HaCfChange, differing_directives};
 pub use paths::{first_line_of_path, kept_paths};
 pub use secret::{
-    Secrets, contains_secret, display_parameter, file_contains_secret, mask_secrets, redacted_copy, spans,
+    Secrets, contains_secret, display_parameter, file_contains_secret, mask_script, mask_secrets, redacted_copy, spans,
 };
 pub use size::fits_cluster_state;
 pub use source::*;

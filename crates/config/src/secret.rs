@@ -94,6 +94,13 @@ pub fn mask_secrets(kind: FileKind, text: &str) -> String {
     mask_spans(text, find_secrets(kind, text))
 }
 
+/// Replaces the secrets that can be recognised in a script by as many stars.
+pub fn mask_script(text: &str) -> String {
+    let in_line =
+        |(start, line)| spans::find_embedded(line).into_iter().map(move |span| start + span.start..start + span.end);
+    mask_spans(text, lines(text).flat_map(in_line).collect())
+}
+
 fn mask_spans(text: &str, secrets: Vec<Range<usize>>) -> String {
     let (mut output, mut end) = (String::with_capacity(text.len()), 0);
     for secret in secrets {
@@ -147,7 +154,7 @@ fn find_secrets(kind: FileKind, text: &str) -> Vec<Range<usize>> {
     let found = match kind {
         FileKind::HaCf => find_in_ha_cf(text),
         FileKind::Haresources => lines(text).flat_map(|(start, line)| find_in_other_line(line, start)).collect(),
-        FileKind::Crm => find_in_crm(text),
+        FileKind::Crm => find_in_crm(text, false),
         FileKind::Authkeys => lines(text).flat_map(|(start, line)| find_in_authkeys_line(line, start)).collect(),
     };
     merge_spans(found)
@@ -339,6 +346,12 @@ pub fn file_contains_secret(kind: FileKind, text: &str) -> bool {
     secrets.occur_in(text.as_bytes())
 }
 
+/// Returns true for `NAME=VALUE` if `hearth configure show` would print it.
+fn is_harmless_parameter(word: &str) -> bool {
+    let parameter = word.split_once('=').filter(|(name, _)| is_identifier(name));
+    parameter.is_some_and(|(name, _)| !spans::is_secret_name(name) && spans::find_embedded(word).is_empty())
+}
+
 /// Returns the span to mask in a fence device parameter: a value whose name is not known to be public, or a word
 /// without a name.
 fn secret_span_of_parameter(word: &Word<'_>) -> Range<usize> {
@@ -390,7 +403,7 @@ fn find_in_ha_cf(text: &str) -> Vec<Range<usize>> {
     found
 }
 
-fn find_in_crm(text: &str) -> Vec<Range<usize>> {
+fn find_in_crm(text: &str, masks_all_parameters: bool) -> Vec<Range<usize>> {
     let parsed = split_definitions(text);
     let (mut found, mut in_device) = (Vec::new(), false);
     for comment in spans::crm_comments(text, &parsed) {
@@ -418,6 +431,13 @@ fn find_in_crm(text: &str) -> Vec<Range<usize>> {
         }
 
         let (mut in_params, public_words) = (true, if is_primitive { 3 } else { 0 });
+        // The agent of a template is not known here, and that of a fence device may be mistyped.
+        let agent = definition
+            .get(2)
+            .filter(|_| is_primitive && !masks_all_parameters)
+            .map(|agent| agent.text.to_ascii_lowercase());
+        let is_ordinary =
+            agent.is_some_and(|agent| !["ston", "fenc", "/", "@", "="].iter().any(|part| agent.contains(part)));
         // The next position at which a set of parameters may have its score or begin its rule: `params 2: rule ...`.
         let mut set_head = None;
         for (position, token) in definition.iter().enumerate() {
@@ -428,6 +448,7 @@ fn find_in_crm(text: &str) -> Vec<Range<usize>> {
                 "rule" if set_head == Some(position) => {}
                 "op" | "operations" | "meta" => in_params = false,
                 text if position < public_words && !text.contains('=') => {}
+                _ if is_ordinary && is_harmless_parameter(&token.text) => {}
                 _ if in_params => {
                     let raw = &text[token.range.clone()];
                     found.extend(find_in_other_line(raw, token.range.start));

@@ -13,7 +13,7 @@ use hearth_types::AgentClass;
 /// The text of the configuration files. `None` means that a file does not exist.
 ///
 /// This type does not implement `Debug`, because it contains keys and passwords.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Sources {
     /// The configuration directory, for use in messages.
     pub directory: String,

@@ -33,6 +33,24 @@ pub struct ConfigFiles {
     /// all nodes get `ha_cf`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub variants: Vec<HaCfVariant>,
+    /// The haresources and resources.crm of each node, if they differ. They define the same resources, but may have other comments
+    /// or fence devices.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub resources: Vec<ResourceVariant>,
+}
+
+/// The haresources and resources.crm that some nodes have in a configuration version.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct ResourceVariant {
+    nodes: Vec<String>,
+    haresources: Option<String>,
+    crm: Option<String>,
+}
+
+impl fmt::Debug for ResourceVariant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ResourceVariant").finish_non_exhaustive()
+    }
 }
 
 /// The ha.cf that some nodes have in a configuration version.
@@ -61,6 +79,9 @@ pub struct ReferencedFile {
     pub hex: String,
     /// The Unix permission bits of the file.
     pub mode: u32,
+    /// The names of the user and the group that own the file, unless both are root.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<(String, String)>,
     /// The digests of earlier versions of the file. A node overwrites its own copy only if that copy matches one of
     /// these digests.
     pub replaces: Vec<String>,
@@ -90,10 +111,32 @@ impl ConfigFiles {
         self.variants.iter().find(|variant| variant.nodes.iter().any(|name| name == node))
     }
 
-    /// Returns these files with the ha.cf of `node` in `ha_cf`.
+    /// Returns these files with the texts of `node`.
     pub fn for_node(&self, node: &str) -> ConfigFiles {
         let ha_cf = self.variant(node).map(|variant| &variant.text).or(self.ha_cf.as_ref()).cloned();
-        ConfigFiles { ha_cf, ..self.clone() }
+        match self.resources.iter().find(|variant| variant.nodes.iter().any(|name| name == node)).cloned() {
+            Some(ResourceVariant { haresources, crm, .. }) => ConfigFiles { ha_cf, haresources, crm, ..self.clone() },
+            None => ConfigFiles { ha_cf, ..self.clone() },
+        }
+    }
+
+    /// Gives each of these nodes the haresources and resources.crm of its own files.
+    pub fn set_resource_variants(&mut self, own_files: &[(String, ConfigFiles)]) {
+        self.resources.clear();
+        if own_files.iter().all(|(_, own)| own.has_same_resources(self)) {
+            return;
+        }
+        for (node, ConfigFiles { haresources, crm, .. }) in own_files.iter().cloned() {
+            match self.resources.iter_mut().find(|variant| variant.haresources == haresources && variant.crm == crm) {
+                Some(variant) => variant.nodes.push(node),
+                None => self.resources.push(ResourceVariant { nodes: alloc::vec![node], haresources, crm }),
+            }
+        }
+    }
+
+    /// Returns true if the texts of haresources and resources.crm are equal.
+    pub fn has_same_resources(&self, other: &ConfigFiles) -> bool {
+        self.haresources == other.haresources && self.crm == other.crm
     }
 
     /// Returns the name and text of each file.
@@ -230,6 +273,12 @@ pub struct FileCheck {
     /// The new or changed resources whose driver's test fails here, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unready: BTreeMap<String, String>,
+    /// A message for each running group that the new constraints would not allow on any online node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stranded: Vec<String>,
+    /// The way in which an edited script fails here, although the present one works.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub broken_script: Option<String>,
     /// The new checks of `needs::` that fail here, each with the reason.
     pub failing_checks: BTreeMap<String, String>,
     /// Whether the resources in the running files of this node are those that the cluster runs.
@@ -286,4 +335,18 @@ pub struct History {
     /// The log index of the latest change and the reason, if that change was reverted.
     #[serde(default)]
     pub last_revert: Option<(u64, String)>,
+}
+
+impl History {
+    /// Returns the version with this number.
+    ///
+    /// # Errors
+    /// The history has no such version.
+    pub fn version(&self, number: u64) -> Result<&ConfigVersion, crate::ChangeError> {
+        let missing = || {
+            crate::ChangeError::failed(alloc::format!("there is no version {number}"))
+                .help("`hearth history` lists them")
+        };
+        self.versions.iter().find(|version| version.number == number).ok_or_else(missing)
+    }
 }

@@ -9,6 +9,7 @@
 extern crate alloc;
 
 mod balance;
+mod change;
 mod files;
 mod readiness;
 mod reply;
@@ -16,6 +17,7 @@ mod request;
 mod status;
 
 pub use balance::*;
+pub use change::*;
 pub use files::*;
 pub use readiness::{GroupReadiness, ReadinessTest, START_FAILED_PREFIX, TestResult, UNREADY_PREFIX};
 pub use reply::*;

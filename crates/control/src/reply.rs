@@ -59,6 +59,21 @@ pub enum Reply {
         /// The outcome of the file operation.
         result: Box<crate::FileResult>,
     },
+    /// A change has been reviewed or installed.
+    Change {
+        /// Its files and its effects.
+        review: Box<crate::ChangeReview>,
+    },
+    /// A change was refused, or has failed.
+    ChangeFailed {
+        /// The reason.
+        error: crate::ChangeError,
+    },
+    /// The node list in ha.cf may now be changed.
+    NodesPrepared {
+        /// The edit of ha.cf, as JSON.
+        json: String,
+    },
     /// Events from the timeline.
     Timeline {
         /// The events, oldest first.

@@ -88,6 +88,16 @@ pub enum Request {
         /// If true, the request is refused unless a new configuration version could be committed now.
         for_change: bool,
     },
+    /// Reviews or installs a change of the files of all nodes. Only for root. The runtime answers with [`crate::Reply::Change`].
+    Change {
+        /// The files and the options.
+        change: Box<crate::ChangeRequest>,
+    },
+    /// Validates a change of the node list, and shuts down a node that it removes. Answered by [`crate::Reply::NodesPrepared`].
+    PrepareNodes {
+        /// The request that adds or removes the node.
+        command: Box<Request>,
+    },
     /// Commits a version whose files the nodes have stored. Only for root.
     CommitVersion {
         /// The configuration version to commit.
@@ -168,6 +178,9 @@ pub enum Request {
         /// The text on which the edit is based. It is restored if a group that is running fails with the new text.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         previous: Option<String>,
+        /// True to skip the guards against likely mistakes.
+        #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+        force: bool,
     },
     /// Begins or ends maintenance, which suspends monitors and recovery.
     Maintenance {

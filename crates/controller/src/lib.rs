@@ -32,7 +32,6 @@ mod effects;
 mod epoch;
 mod fencing;
 mod idle;
-mod incidents;
 mod input;
 mod invariants;
 mod lease;
@@ -44,6 +43,7 @@ mod resources;
 mod start;
 mod verifier;
 
+pub use admin::node_list::node_change_reply;
 pub use admin::review::{ConfigReview, ReloadPrecedence};
 pub use agreement::persist_barrier::{BarrierAction, PersistBarrier, bypasses_barrier};
 pub use background::Deferred;

@@ -1,8 +1,8 @@
 //! Creates a node from its configuration, its stored state and the note that the previous daemon left in /run.
 
 use crate::Severity;
-use crate::admin::change_nodes::NodeListChanges;
-use crate::admin::rewrite::RewriteState;
+use crate::admin::node_list::NodeListChanges;
+use crate::admin::old_protocol::crm_file::RewriteState;
 use crate::agreement::Agreement;
 use crate::cluster::node_list::founding_nodes;
 use crate::cluster::replica::Replica;

@@ -6,6 +6,7 @@ use crate::report::view::ReportContext;
 use hearth_cib::{ChangeVerification, ClusterState, Entry, VerificationStage};
 use hearth_control::{GroupHealth, RunState};
 use hearth_scheduler::{Demand, DestinationBlocker};
+use hearth_types::output::summarize_failure;
 use hearth_types::{Index, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -97,7 +98,12 @@ impl ChangeVerifier {
         timers.down_since = matches!(outcome, ChangeOutcome::Down(_)).then(|| timers.down_since.unwrap_or(now));
 
         let is_overdue = now.since(timers.stage_since) >= if is_in_effect { SETTLE_TIMEOUT } else { INSTALL_TIMEOUT };
+        let failed_start = state.harmful_starts().next().filter(|_| is_in_effect).map(|(group, id, node, failure)| {
+            let (label, reason) = (view.cluster.config().group_label(&group.id), summarize_failure(&failure.message));
+            format!("{label} has not started: {node} could not start {id} ({reason})")
+        });
         let revert_reason = match outcome {
+            _ if failed_start.is_some() => failed_start,
             ChangeOutcome::Down(harm)
                 if timers.down_since.is_some_and(|since| now.since(since) >= GROUP_DOWN_TIMEOUT) =>
             {
@@ -131,11 +137,10 @@ fn evaluate_groups(view: &ReportContext<'_>, state: &ClusterState, verification:
     let groups = view.group_views(Some(state), &plan);
 
     let is_watched = |index: &usize| {
-        let id = &state.model.groups[*index].id;
-        let is_wanted = matches!(plan.placements[*index].demand, Demand::Members(_));
-        is_wanted
-            && (verification.running_groups.contains(id) || verification.moving_groups.contains(id))
-            && state.maintenance_of(id).is_none()
+        let cause = &state.model.groups[root_cause_group(state, &plan, *index)];
+        matches!(plan.placements[*index].demand, Demand::Members(_))
+            && verification.watches(state, &state.model.groups[*index])
+            && (verification.watches(state, cause) || !verification.running_groups.contains(&cause.id))
     };
     let watched: Vec<usize> = (0..groups.len()).filter(is_watched).collect();
 

@@ -165,6 +165,11 @@ pub fn can_run_group(state: &ClusterState, view: &LiveView, group: &GroupSpec, n
     obstacles::find_obstacle(state, view, group, node).is_none()
 }
 
+/// Returns true if a fault keeps a group off a node, as opposed to a command or the configuration.
+pub fn has_fault(state: &ClusterState, view: &LiveView, group: &GroupSpec, node: &NodeName) -> bool {
+    obstacles::find_obstacle(state, view, group, node).is_some_and(|obstacle| obstacle.is_fault())
+}
+
 /// Computes the actions and placements for all groups.
 pub fn plan(state: &ClusterState, view: &LiveView) -> Plan {
     steps::Planner::new(state, view).run()

@@ -261,6 +261,9 @@ impl<'a> Planner<'a> {
         if let Some(outcome) = self.keep_disabled(group, current.as_ref()) {
             return outcome;
         }
+        if current.as_ref().is_some_and(|node| self.awaits_revert(group, node)) {
+            return (self.assignment_reason(group), Some("the latest change is being reverted".into()));
+        }
         if let Some(failure) = self.holding_failure(group, current.as_ref()) {
             return self.keep_held_group(group, current.as_ref(), failure);
         }
@@ -271,6 +274,16 @@ impl<'a> Planner<'a> {
             None => self.start_group(group, &target),
             Some(node) => self.reconcile_assigned(group, &target, node),
         }
+    }
+
+    /// Returns true if a group must stay on `node` as it is, because a failed start is about to be undone (R-JOIN-7). Constraints
+    /// could pass that failure on to any group of resources.crm.
+    fn awaits_revert(&self, group: &GroupSpec, node: &NodeName) -> bool {
+        let is_scored = |group: &GroupSpec| self.targets.contains_key(&group.id);
+        self.cluster_state
+            .harmful_starts()
+            .any(|(failed, ..)| failed.id == group.id || (is_scored(failed) && is_scored(group)))
+            && NodeObstacles::evaluate(&self.cluster_state, self.view, node).is_available()
     }
 
     /// Leaves an unmanaged group as it is, whatever happens to it (R-TAKE-10). Only a node that is shutting down

@@ -45,6 +45,9 @@ fn every_healthy_node_has_the_address_with_or_without_quorum() {
     std::fs::remove_file(failure_flag).unwrap();
     testbed.run_command("c", &["node", "standby"]);
     await_holders(&testbed, "ab");
+    testbed.run_command("a", &["node", "standby", "b"]);
+    assert!(crate::apply::run_hearth(&testbed, "a", &["node", "standby"], 2).contains("last node that serves"));
+    testbed.run_command("a", &["node", "online", "b"]);
     testbed.run_command("c", &["node", "online"]);
     await_holders(&testbed, "abc");
 

@@ -9,7 +9,7 @@ const THIRD_GROUP: &str = "b 10.77.0.52/24/eth0\n";
 
 /// Runs `hearth`, requires the exit `code`, and returns what it printed.
 #[track_caller]
-fn run_hearth(testbed: &Testbed, node: &str, args: &[&str], code: i32) -> String {
+pub fn run_hearth(testbed: &Testbed, node: &str, args: &[&str], code: i32) -> String {
     let directory: &[&str] = if ["apply", "rollback"].contains(&args[0]) { &["-d", "/mnt/ha.d"] } else { &[] };
     let output = testbed.cluster.run_hearth(node, &[args, directory].concat()).unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -35,7 +35,7 @@ fn await_groups(testbed: &Testbed, node: &str, count: usize) {
 }
 
 #[track_caller]
-fn assert_undisturbed(testbed: &Testbed, since: u64) {
+pub fn assert_undisturbed(testbed: &Testbed, since: u64) {
     let sample = testbed.sample(since, now());
     if sample.has_moved_from("a") || sample.ownership.overlap > 0 {
         testbed.fail(&format!("the address has moved: {:?}", sample.ownership));
@@ -291,7 +291,7 @@ pub const SERVER_SCRIPT: &str = "#!/bin/sh\ncase $2 in\n\
     stop) sleep 0.3; rm -f /mnt/ha.d/port;;\n\
     status) [ -e /mnt/ha.d/port ] && echo running || { echo stopped; exit 3; };;\nesac\n";
 
-fn start_with_server() -> Testbed {
+pub fn start_with_server() -> Testbed {
     let haresources = "a name::shop 10.77.0.50/24/eth0 server::one\n".into();
     let files =
         ConfigFiles { haresources, scripts: vec![("server".into(), SERVER_SCRIPT.into())], ..ConfigFiles::default() };
@@ -415,24 +415,6 @@ fn edit_keeps_a_resource_stopped_and_does_not_end_maintenance() {
     edit_config(&testbed, "a", "haresources", |text| text.replace("server::two", ""));
     assert!(run_hearth(&testbed, "a", &["apply", "--yes"], 6).contains("running in maintenance"));
     assert_eq!(read_config(&testbed, "a", "port"), "two\n");
-}
-
-/// Harm: the service stays down because the operator's ssh connection has ended before the revert.
-#[test]
-#[ignore = "needs root: ./run test"]
-fn a_change_is_reverted_after_its_command_has_ended() {
-    let testbed = start_with_server();
-    let original = read_config(&testbed, "a", "haresources");
-    edit_config(&testbed, "a", "haresources", |text| text.replace("::one", "::bad"));
-    assert!(run_hearth(&testbed, "a", &["apply", "--yes", "--timeout", "1"], 2).contains("Version 2 is installed"));
-    testbed.wait_for_status("b", "the change is reverted", |status| {
-        status.health == "ok"
-            && status.notes.iter().any(|note| note.contains("was reverted, because shop has not started"))
-    });
-    assert_eq!(
-        [read_config(&testbed, "a", "haresources"), read_config(&testbed, "b", "haresources")],
-        [original.clone(), original]
-    );
 }
 
 /// Harm: a second rollback restores the change that the first one has undone, or skips a change that a reload made.

@@ -88,7 +88,7 @@ fn a_change_that_would_stop_a_group_is_refused_or_reverted() {
     assert!(code == Some(6) && message.contains("vip would stop"), "{code:?}: {message}");
 
     let (code, message) = load_crm(&testbed, "b", &VIP_CRM.replace("eth0", "eht0"), &[]);
-    assert!(code == Some(2) && message.contains("was reverted"), "{code:?}: {message}");
+    assert!(code == Some(6) && message.contains("eht0") && !message.contains("***"), "{code:?}: {message}");
     wait_for_files(&testbed, &["nic=eth0"], &["eht0"]);
 
     std::fs::write(testbed.cluster.lab.host_dir("a").join("ha.d/resources.crm"), format!("{VIP_CRM}{bans}")).unwrap();
@@ -116,4 +116,22 @@ fn group_may_be_stopped_to_make_way_for_another() {
     wait_for_files(&testbed, &["vip ", "vip51 "], &[]);
     let (code, message) = load_crm(&testbed, "a", "location not-a vip -inf: a\n", &["--update"]);
     assert!(code == Some(0) && message.contains("stop vip51 on b"), "{code:?}: {message}");
+}
+
+/// Harm: one node's fence device, with its password, replaces that of the other node.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn each_node_keeps_its_own_fence_device() {
+    let testbed = Testbed::new_pair(ConfigFiles { crm: Some(VIP_CRM.into()), ..ConfigFiles::default() }, ECHO_PORT);
+    let device =
+        |node| format!("primitive switch stonith:/bin/true params pcmk_host_list=\"a b\" password=secret-of-{node}\n");
+    for node in ["a", "b"] {
+        crate::apply::edit_config(&testbed, node, "resources.crm", |text| text + &device(node));
+    }
+    let testbed = testbed.start_all();
+
+    let (code, message) = load_crm(&testbed, "a", &vip_primitive(51), &["--update"]);
+    assert_eq!(code, Some(0), "{message}");
+    wait_for_files(&testbed, &["vip ", "vip51"], &[]);
+    assert!(["a", "b"].iter().all(|node| read_crm(&testbed, node).contains(&device(node))));
 }

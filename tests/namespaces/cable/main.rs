@@ -76,6 +76,7 @@ mod three;
 mod timers;
 mod tutorial;
 mod typos;
+mod undo;
 mod unfencing;
 mod upgrade;
 mod virtual_mac;

@@ -19,6 +19,7 @@ mod state;
 mod status;
 mod stop;
 mod systemd;
+mod trial;
 mod triggers;
 mod unit;
 
@@ -33,6 +34,7 @@ pub use reload::reload_action;
 pub(crate) use reload::{is_run_by_ocf_agent, reload_unsupported_outcome};
 pub use source::{ActionSupport, ScriptSource};
 pub use stop::MAX_STOP_OVERRUN;
+pub use trial::{find_syntax_error, query_status};
 
 use crate::cancel::Cancel;
 use crate::operation::format_duration;

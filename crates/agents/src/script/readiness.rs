@@ -1,14 +1,13 @@
 //! Tests whether a script, an OCF agent or a systemd unit would start.
 
-use super::record::ServiceRecord;
 use super::service::SystemdService;
-use super::{Agent, CallingConvention, NOT_INSTALLED, ScriptFile, ScriptOperation, ScriptSource, find_agent, ocf};
+use super::trial::call_action;
+use super::{Agent, CallingConvention, NOT_INSTALLED, ScriptFile, ScriptSource, find_agent, ocf};
 use crate::cancel::Cancel;
 use crate::check::run_command;
 use crate::process::Termination;
-use crate::queue::OperationQueue;
 use crate::readiness::{ReadinessContext, TEST_TIMEOUT};
-use hearth_types::{OpAction, OpId, OpRequest, Readiness, ReadinessError, ResourceSpec};
+use hearth_types::{Readiness, ReadinessError, ResourceSpec};
 use std::io::{self, Read};
 
 /// The properties of a unit that its test needs.
@@ -90,22 +89,7 @@ async fn validate(context: &ReadinessContext<'_>, spec: &ResourceSpec, script: &
     let mut values = spec.args.iter().filter_map(|argument| Some(argument.split_once('=')?.1));
     values.try_for_each(|value| context.require_visible(value.as_ref()))?;
 
-    let (scripts, action, timeout) = (context.scripts, OpAction::Probe, TEST_TIMEOUT);
-    let (resource, options) = (spec.clone().into(), Default::default());
-    let request = &OpRequest { id: OpId(0), action, resource, timeout, lifetime: None, not_after: None, options };
-    let operation = &ScriptOperation {
-        scripts,
-        request,
-        time_limit: timeout,
-        script: script.clone(),
-        source: ScriptSource::read(&script.path, script.convention, 0),
-        processes: scripts.process_tracker(&spec.id),
-        record: ServiceRecord::default(),
-        service: None,
-    };
-    let call = |cancel: Cancel| async move { operation.invoke("validate-all", timeout, &cancel).await };
-    let Some(Ok(finished)) = OperationQueue::for_request(scripts, request).run(action, &Cancel::never(), call).await
-    else {
+    let Some(finished) = call_action(context.scripts, spec, script, "validate-all", TEST_TIMEOUT).await else {
         return Err(ReadinessError::NotTested("validate-all did not finish".into()));
     };
 

@@ -1,8 +1,9 @@
 //! The difference between two sets of files, as a unified diff in which passwords are masked.
 
 use hearth_config::spans::star_out_secrets;
-use hearth_config::{FileKind, mask_secrets};
-use hearth_control::ConfigFiles;
+use hearth_config::{FileKind, mask_script, mask_secrets};
+use hearth_control::{ConfigFiles, ReferencedFile};
+use hearth_runtime::decode_contents;
 use similar::{ChangeTag, TextDiff};
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -15,12 +16,6 @@ const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 /// The kinds of the files, in the order of [`ConfigFiles::texts`].
 const FILE_KINDS: [FileKind; 3] = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm];
 
-/// Returns the names of the files that differ.
-pub(super) fn changed_files(old: &ConfigFiles, new: &ConfigFiles) -> Vec<&'static str> {
-    let pairs = old.texts().into_iter().zip(new.texts());
-    pairs.filter(|(old, new)| old != new).map(|((name, _), _)| name).collect()
-}
-
 /// Returns the diff of all files. `labels` describe the old and the new side.
 pub(super) fn unified_diff(old: &ConfigFiles, new: &ConfigFiles, labels: (&str, &str)) -> String {
     let mut text = String::new();
@@ -29,17 +24,32 @@ pub(super) fn unified_diff(old: &ConfigFiles, new: &ConfigFiles, labels: (&str, 
             let absent = |side: Option<&str>| if side.is_none() { ": no such file" } else { "" };
             let _ =
                 writeln!(text, "--- {name} ({}{})\n+++ {name} ({}{})", labels.0, absent(old), labels.1, absent(new));
-            text.push_str(&render_hunks(kind, old.unwrap_or_default(), new.unwrap_or_default()));
+            let mask =
+                |text: &str| if kind == FileKind::Crm { star_out_secrets(text) } else { mask_secrets(kind, text) };
+            text.push_str(&render_hunks(old.unwrap_or_default(), new.unwrap_or_default(), mask));
         }
+    }
+    text
+}
+
+/// Returns the diff of the referenced files that both sides have. Only that of a script has hunks, because any word of another
+/// file may be a password.
+pub(super) fn script_diffs(old: &ConfigFiles, new: &ConfigFiles, labels: (&str, &str)) -> String {
+    let script =
+        |file: &ReferencedFile| String::from_utf8(decode_contents(file).filter(|_| file.mode & 0o111 != 0)?).ok();
+    let mut text = String::new();
+    for (path, new) in &new.referenced {
+        let Some(old) = old.referenced.get(path).filter(|old| old.hex != new.hex) else { continue };
+        let _ = writeln!(text, "--- {path} ({})\n+++ {path} ({})", labels.0, labels.1);
+        text.extend(script(old).zip(script(new)).map(|(old, new)| render_hunks(&old, &new, mask_script)));
     }
     text
 }
 
 /// Returns the hunks of one file. The unmasked lines are compared, so that a changed password appears as a change, but
 /// the masked lines are printed.
-fn render_hunks(kind: FileKind, old: &str, new: &str) -> String {
-    let masked_text =
-        [old, new].map(|text| if kind == FileKind::Crm { star_out_secrets(text) } else { mask_secrets(kind, text) });
+fn render_hunks(old: &str, new: &str, mask: impl Fn(&str) -> String) -> String {
+    let masked_text = [old, new].map(mask);
     let [old_masked, new_masked] = [(old, &masked_text[0]), (new, &masked_text[1])]
         .map(|(text, masked_text)| split_masked_lines(text, masked_text));
     let [old_lines, new_lines] = [old, new].map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
@@ -107,6 +117,5 @@ mod tests {
             text.contains("--- resources.crm (running: no such file)") && text.ends_with("+primitive p Dummy\n"),
             "{text}"
         );
-        assert_eq!(changed_files(&old, &new), ["haresources", "resources.crm"]);
     }
 }

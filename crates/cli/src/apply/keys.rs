@@ -2,10 +2,11 @@
 //! keys that all other nodes sign with, so no heartbeat is rejected.
 
 use super::KeyCommand;
-use super::cluster::{ClusterClient, poll_until_ok, random_id, unexpected_response};
+use super::cluster::{ClusterClient, unexpected_response};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use hearth_control::{FileOperation, FileResult, KeyStep};
+use hearth_runtime::{poll_until_ok, random_json_id};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
@@ -40,7 +41,7 @@ pub(crate) fn rotate_key(socket: &Path, KeyCommand::Rotate: &KeyCommand) -> Resu
     let bytes: [u8; 32] =
         hearth_runtime::random_bytes().map_err(|error| CliError::new(Exit::Error, error.to_string()))?;
     let secret = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    let rotation = random_id()?;
+    let rotation = random_json_id().map_err(|error| CliError::new(Exit::Error, error.to_string()))?;
 
     let steps = [
         (KeyStep::Add { number, encrypts, secret }, Duration::ZERO),

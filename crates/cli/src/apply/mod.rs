@@ -1,28 +1,24 @@
 //! `hearth apply`, `rollback`, `history` and `key rotate`: the commands that change the configuration files on all
 //! nodes.
 //!
-//! The command only validates a change and commits its versions in order. The daemons install the latest committed
-//! version (R-JOIN-6), and decide whether to keep or revert it (R-JOIN-7). The command can therefore be interrupted
-//! safely at any point.
+//! The daemons validate and install a change (R-JOIN-6), and decide whether to keep or revert it (R-JOIN-7). The command can
+//! therefore be interrupted safely at any point.
 
 mod change;
 mod cluster;
-mod copies;
 mod diff;
-mod guards;
 mod history;
-mod install;
 mod keys;
-mod transition;
+mod preview;
 mod verify;
 
-pub(crate) use history::{roll_back_config, show_history};
-pub(crate) use install::with_history_entry;
+pub(crate) use history::show_history;
 pub(crate) use keys::rotate_key;
 pub(crate) use verify::ChangeObserver;
 
 use crate::error::{CliError, Exit};
 use clap::{Args, Subcommand};
+use hearth_control::ChangeSource;
 use hearth_runtime::config_files;
 use std::path::{Path, PathBuf};
 
@@ -94,22 +90,20 @@ pub(crate) enum KeyCommand {
 
 /// Installs this node's configuration files on all nodes.
 pub(crate) fn apply_config(socket: &Path, options: &ApplyOptions) -> Result<Exit, CliError> {
-    let files = config_files(&change::read_sources(&options.change.directory)?);
+    let files = config_files(&read_sources(&options.change.directory)?);
     if files.ha_cf.is_none() {
         let text = format!("{} does not exist", options.change.directory.join("ha.cf").display());
         return Err(CliError::new(Exit::Configuration, text).help("to use another directory, add -d DIR"));
     }
+    change::review_and_install(socket, ChangeSource::Files(files), options.message.clone(), &options.change)
+}
 
-    let cluster = cluster::ClusterClient::open(socket, true)?;
-    let files = cluster.with_referenced_files(files);
-    let current = cluster.current_files()?;
-    let completed = change::with_local_paths(&cluster, &current, &options.change.directory, &files)?;
-    let request = change::ChangeRequest {
-        has_added_lines: completed != files,
-        files: current.distribute(&completed, &cluster.history.local),
-        current,
-        comment: options.message.clone(),
-        is_rollback: false,
-    };
-    change::review_and_install(&cluster, request, &options.change)
+/// Applies the files of an earlier version again.
+pub(crate) fn roll_back_config(socket: &Path, options: &RollbackOptions) -> Result<Exit, CliError> {
+    change::review_and_install(socket, ChangeSource::Version(options.version), None, &options.change)
+}
+
+fn read_sources(directory: &Path) -> Result<hearth_config::Sources, CliError> {
+    hearth_runtime::files::read_sources(directory)
+        .map_err(|error| CliError::new(Exit::Configuration, format!("cannot read {error}")).help("run it as root"))
 }

@@ -1,12 +1,13 @@
 //! Follows a committed change until the resources have settled. The cluster itself decides whether to revert the change
 //! (R-JOIN-7).
 
-use super::cluster::{ClusterClient, poll_until_ok};
+use super::cluster::ClusterClient;
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::CliError;
 use crate::output::write_stdout;
 use hearth_control::{GroupHealth, GroupView, LinkState, LinkView, RunState, Status};
 use hearth_display::sanitize;
+use hearth_runtime::poll_until_ok;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -74,7 +75,7 @@ impl<'a> ChangeObserver<'a> {
 
         let (started, mut down_since, mut last_line) = (Instant::now(), None, String::new());
         let mut revert = None;
-        let settled = poll_until_ok(timeout, || {
+        let settled = poll_until_ok(timeout, || -> Result<_, CliError> {
             let history = ClusterClient::open(self.socket, false)?.history;
             let status = crate::status::fetch_status(self.socket, RESPONSE_TIMEOUT)?;
             revert = history

@@ -96,6 +96,15 @@ fn count_diagnostics(diagnostics: &[Diagnostic], level: Level) -> usize {
     diagnostics.iter().filter(|diagnostic| diagnostic.level == level).count()
 }
 
+fn append_notes(page: &mut Page, heading: &str, notes: &[String]) {
+    if !notes.is_empty() {
+        page.push_heading(heading);
+    }
+    for note in notes {
+        page.push(&format!("  * {note}")).end_line();
+    }
+}
+
 fn describe_config(
     directory: &Path,
     config: &Config,
@@ -152,31 +161,16 @@ fn describe_config(
     directors.iter().for_each(|director| director.append_to_page(&mut page));
 
     let address_notes = addresses::describe_addressing(config);
-    if !address_notes.is_empty() {
-        page.push_heading("How clients follow an address:");
-    }
-    for line in address_notes {
-        page.push(&format!("  * {line}")).end_line();
-    }
+    append_notes(&mut page, "How clients follow an address:", &address_notes);
 
     let mut fencing_notes = guarantees::describe_fencing(cluster);
     // Add the failures that the fence agents' own metadata predicts, which would otherwise only appear during an
     // outage.
     fencing_notes.extend(hearth_runtime::foreseen_fences(&cluster.fencing));
-    if !fencing_notes.is_empty() {
-        page.push_heading("Fencing:");
-    }
-    for line in fencing_notes {
-        page.push(&format!("  * {line}")).end_line();
-    }
+    append_notes(&mut page, "Fencing:", &fencing_notes);
 
     let script_notes = scripts::describe_scripts(directory, config, &system);
-    if !script_notes.is_empty() {
-        page.push_heading("Scripts:");
-    }
-    for line in script_notes {
-        page.push(&format!("  * {line}")).end_line();
-    }
+    append_notes(&mut page, "Scripts:", &script_notes);
 
     let timing = &cluster.timing;
     page.push_heading("Times:");

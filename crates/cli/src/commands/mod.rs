@@ -14,7 +14,7 @@ use hearth_control::{BalanceRequest, GroupSelector, NodeView, Reply, Request, Re
 use hearth_display::status::directors::run_dir;
 use hearth_display::{OutputStyle, sanitize};
 use hearth_runtime::director::query_all;
-use std::io::BufRead;
+use std::io::{BufRead, IsTerminal};
 use std::path::Path;
 use std::time::Duration;
 
@@ -89,8 +89,7 @@ pub(crate) fn run_release(socket: &Path, name: String) -> Result<Exit, CliError>
 }
 
 pub(crate) fn reload_config(socket: &Path, force: bool) -> Result<Exit, CliError> {
-    let send_reload = || send_command(socket, &Request::Reload { force }, RELOAD_TIMEOUT);
-    match crate::apply::with_history_entry(socket, "hearth reload", send_reload)? {
+    match send_command(socket, &Request::Reload { force }, RELOAD_TIMEOUT)? {
         // If the reload was refused for any reason other than missing quorum, the configuration has errors.
         reply @ Reply::Refused { quorum: false, .. } => {
             Err(CliError { exit: Exit::Configuration, ..reply_error(&reply) })
@@ -115,8 +114,32 @@ pub(crate) fn set_maintenance(
 }
 
 pub(crate) fn stop_daemon(socket: &Path, options: &StopOptions) -> Result<Exit, CliError> {
+    if !options.all && !options.force && std::io::stdin().is_terminal() {
+        confirm_last_node(socket)?;
+    }
     let request = if options.all { Request::StopAll } else { Request::Stop };
     run_command(socket, &request, Duration::from_secs(options.timeout))
+}
+
+/// Asks for confirmation if this node is running a group, and no other node is in service and ready.
+fn confirm_last_node(socket: &Path) -> Result<(), CliError> {
+    let Ok(status) = crate::status::fetch_status(socket, RESPONSE_TIMEOUT) else { return Ok(()) };
+    let can_serve = |node: &NodeView| {
+        !node.local && node.online && !node.standby && !node.witness && status.is_node_ready(&node.name)
+    };
+    let running = status
+        .groups
+        .iter()
+        .find(|group| group.state == RunState::Started && group.node.as_ref() == Some(&status.local));
+    let Some(group) = running.filter(|_| !status.nodes.iter().any(can_serve)) else { return Ok(()) };
+
+    write_stdout(&format!("No other node is ready to take over, so {} may stay down.\n", sanitize(group.label())))?;
+    match crate::output::ask_confirmation("stop", true)? {
+        true => Ok(()),
+        false => {
+            Err(CliError::new(Exit::Negative, "not confirmed: nothing was changed").help("to stop anyway, add --force"))
+        }
+    }
 }
 
 pub(crate) fn fence_node(socket: &Path, options: &FenceOptions) -> Result<Exit, CliError> {

@@ -60,6 +60,9 @@ pub(crate) struct StopOptions {
     /// Stop all nodes. Every resource stops where it is running
     #[arg(long)]
     pub(crate) all: bool,
+    /// Do not ask for confirmation if no other node can take over
+    #[arg(long)]
+    pub(crate) force: bool,
     /// Wait at most this many seconds; the command continues after a timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,

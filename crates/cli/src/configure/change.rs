@@ -5,7 +5,7 @@ use super::masks::{mask_secrets, restore_secrets};
 use super::merge::{DifferenceKind, ObjectDifference, diff_objects, three_way_merge};
 use super::text::{ObjectKey, merge_update, object_lines, replace_objects};
 use super::{ChangeOptions, read_sources};
-use crate::apply::{ChangeObserver, with_history_entry};
+use crate::apply::ChangeObserver;
 use crate::connection::{Connection, ReceiveOutcome, print_reply};
 use crate::error::{CliError, Exit};
 use crate::output::{ask_confirmation, write_stdout};
@@ -28,8 +28,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time that the command waits for the groups that the change restarts. The cluster continues to verify the change
 /// afterwards.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(300);
-/// The maximum time for another operator's change to reach this node's file.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for which each attempt waits for another operator's change to reach this node's file.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of submissions while other operators keep changing the file.
 const MAX_ATTEMPTS: usize = 10;
 /// The code of warnings about settings that hearthd does not implement. They are shown with every change, even if they
@@ -362,7 +362,7 @@ impl<'a> CrmChange<'a> {
         };
 
         plan.reject_stranded_groups(options.force).map_err(|error| error.help("nothing was changed"))?;
-        if !options.yes && !ask_confirmation(can_prompt)? {
+        if !options.yes && !ask_confirmation("apply", can_prompt)? {
             return Err(
                 CliError::new(Exit::Negative, "not confirmed: nothing was changed").help("in a script, add --yes")
             );
@@ -370,21 +370,18 @@ impl<'a> CrmChange<'a> {
 
         // An older daemon has no history, and reverts nothing.
         let observer = ChangeObserver::before_change(self.socket).ok().filter(|_| !options.force && !options.no_revert);
-        with_history_entry(self.socket, "hearth configure", || {
-            let exit = self.submit_to_cluster(observer.is_some())?;
-            match observer.as_ref().map(|observer| observer.wait_for_outcome(None, VERIFY_TIMEOUT, true)).transpose()? {
-                Some(outcome) if outcome.is_reverted => {
-                    write_stdout(&format!("The change was reverted on all nodes.\n{}\n", sanitize(&outcome.summary)))?;
-                    Err(CliError::new(Exit::Error, outcome.problem.unwrap_or_default())
-                        .help("to keep it, add --no-revert"))
-                }
-                _ => Ok(exit),
+        let exit = self.submit_to_cluster(observer.is_some(), options.force)?;
+        match observer.as_ref().map(|observer| observer.wait_for_outcome(None, VERIFY_TIMEOUT, true)).transpose()? {
+            Some(outcome) if outcome.is_reverted => {
+                write_stdout(&format!("The change was reverted on all nodes.\n{}\n", sanitize(&outcome.summary)))?;
+                Err(CliError::new(Exit::Error, outcome.problem.unwrap_or_default()).help("to keep it, add --no-revert"))
             }
-        })
+            _ => Ok(exit),
+        }
     }
 
     /// Submits the new text to the cluster, merged with the changes that others have made meanwhile.
-    fn submit_to_cluster(&mut self, may_revert: bool) -> Result<Exit, CliError> {
+    fn submit_to_cluster(&mut self, may_revert: bool, force: bool) -> Result<Exit, CliError> {
         for _ in 0..MAX_ATTEMPTS {
             if crm_digest(&self.old_text) == crm_digest(&self.new_text) {
                 write_stdout("only comments differ, and `hearth configure` does not distribute comments\n")?;
@@ -393,7 +390,7 @@ impl<'a> CrmChange<'a> {
 
             let text = without_devices(&self.new_text);
             let previous = may_revert.then(|| without_devices(&self.old_text));
-            let request = Request::Rewrite { before: crm_digest(&self.old_text), text, previous };
+            let request = Request::Rewrite { before: crm_digest(&self.old_text), text, previous, force };
             let reply = match Connection::open(self.socket, &request)?.receive(Some(WRITE_TIMEOUT))? {
                 ReceiveOutcome::Reply(reply) => reply,
                 _ => {
@@ -423,8 +420,8 @@ impl<'a> CrmChange<'a> {
                 break theirs;
             }
             if started_at.elapsed() >= PROPAGATION_TIMEOUT {
-                let text = format!("{CONCURRENT_CHANGE_MESSAGE}, and that change has not reached this node yet");
-                return Err(CliError::new(Exit::Error, text).help("see `hearth status`, and try again"));
+                // The other change concerns another file, or has not arrived yet.
+                return Ok(());
             }
             std::thread::sleep(Duration::from_millis(50));
         };

@@ -309,7 +309,7 @@ impl<'a> StepSession<'a> {
             self.seek(from)?;
             let before = self.state()?;
             self.seek(to)?;
-            Ok((before, self.state()?))
+            Ok::<_, CliError>((before, self.state()?))
         })();
         self.seek(current)?;
         let (before, after) = states?;

@@ -20,7 +20,7 @@ pub fn redacted_copy(kind: FileKind, text: &str) -> String {
         FileKind::HaCf => spans.extend(
             lines(text).flat_map(|(start, line)| find_unknown_directive(&quotes::split_quoted_words(line, start))),
         ),
-        FileKind::Crm => spans.extend(find_crm_redactions(text)),
+        FileKind::Crm => spans.extend([super::find_in_crm(text, true), find_crm_redactions(text)].concat()),
         FileKind::Haresources | FileKind::Authkeys => {}
     }
 

@@ -63,7 +63,7 @@ fn harmless_values_are_not_masked() {
 #[test]
 fn score_and_rule_of_a_parameter_set_are_not_masked() {
     let text = "primitive a Dummy params 2: rule x=ab params 1: passwd= rule 3:";
-    assert_eq!(mask_secrets(FileKind::Crm, text), "primitive a Dummy params 2: rule x=** params 1: passwd= **** **");
+    assert_eq!(mask_secrets(FileKind::Crm, text), "primitive a Dummy params 2: rule x=ab params 1: passwd= **** **");
 }
 
 /// Harm: a check passes its password as its tool expects it, and the status shows it.

@@ -1,15 +1,15 @@
 //! Validates operator commands, and turns them into requests to the DC.
 
-pub(crate) mod change_nodes;
 pub(crate) mod maintenance;
 pub(crate) mod merge;
 pub(crate) mod move_groups;
+pub(crate) mod node_list;
+pub(crate) mod old_protocol;
 pub(crate) mod overrides;
 mod readiness;
 pub(crate) mod release;
 pub(crate) mod reload;
 pub(crate) mod review;
-pub(crate) mod rewrite;
 pub(crate) mod shutdown;
 pub(crate) mod stop_all;
 pub(crate) mod versions;

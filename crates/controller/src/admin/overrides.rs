@@ -6,17 +6,21 @@ use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::refused;
 use crate::requests::names::{NameTarget, resolve_name};
-use crate::requests::{CommandGoal, CommandProposal, Requests};
+use crate::requests::{CommandGoal, CommandProposal, Requests, Undo};
+use crate::resources::addressing::{AnycastStatus, anycast_attribute};
 use hearth_cib::{ClusterState, Entry, Override, STATELESS_WIRE_VERSION};
 use hearth_control::{Reply, ResourceAction};
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 /// A validated command.
 pub(crate) struct OverrideCommand {
     change: Override,
     /// The groups that should be running when the command is complete.
     groups: Vec<GroupId>,
+    /// True if the command is undone when one of those groups fails to start.
+    may_undo: bool,
 }
 
 /// A list of resources, each with the group that contains it.
@@ -39,7 +43,7 @@ pub(crate) fn standby_command(
         return nothing_to_do(&format!("{node} is {} drained", if on { "already" } else { "not" }));
     }
     if !on {
-        return Ok(OverrideCommand { change: Override::Online(node), groups: Vec::new() });
+        return Ok(OverrideCommand { change: Override::Online(node), groups: Vec::new(), may_undo: false });
     }
 
     let assigned: Vec<GroupId> = state
@@ -63,9 +67,28 @@ pub(crate) fn standby_command(
         return Err(refused(reason, Some("fix that first, or add --force"), false));
     }
 
+    if let Some(ip) = last_anycast_instance(cluster, state, &node).filter(|_| !force) {
+        let reason = format!("{node} is the last node that serves the anycast address {ip}");
+        return Err(refused(reason, Some("bring another node into service first, or add --force"), false));
+    }
+
     let can_run_elsewhere = |group: &&GroupSpec| !group.is_instance() || !assigned.contains(&group.id);
     let groups = state.running_groups().filter(can_run_elsewhere).map(|group| group.id.clone()).collect();
-    Ok(OverrideCommand { change: Override::Standby(node), groups })
+    Ok(OverrideCommand { change: Override::Standby(node), groups, may_undo: !force })
+}
+
+/// Returns an anycast address that `node` is serving, and that no other node will keep serving.
+fn last_anycast_instance(cluster: &Cluster, state: &ClusterState, node: &NodeName) -> Option<IpAddr> {
+    let serves = |ip, node: &NodeName| {
+        state.attribute(node, &anycast_attribute(ip)).and_then(AnycastStatus::decode) == Some(AnycastStatus::Serving)
+            && (node == cluster.local() || cluster.is_live_member(state, node))
+            && !state.overrides.standby.contains_key(node)
+    };
+    cluster
+        .config()
+        .addressing
+        .anycast_addresses()
+        .find(|ip| state.node_order.iter().filter(|other| serves(*ip, other)).eq([node]))
 }
 
 /// Returns why a group that is running on `node` would stop, because a fault keeps every other node from running it.
@@ -95,14 +118,20 @@ pub(crate) fn resource_command(
 
     match action {
         ResourceAction::Stop if names(false).is_empty() => nothing_to_do(&format!("{name} is already disabled")),
-        ResourceAction::Stop => Ok(OverrideCommand { change: Override::Disable(names(false)), groups: Vec::new() }),
+        ResourceAction::Stop => {
+            Ok(OverrideCommand { change: Override::Disable(names(false)), groups: Vec::new(), may_undo: false })
+        }
         ResourceAction::Start => {
             check_startable(cluster, state, &members, name)?;
             if names(true).is_empty() {
                 return nothing_to_do(&format!("{name} is not disabled; `hearth why {name}` explains its state"));
             }
             let single = members.first().filter(|(_, spec)| !spec.is_cloned()).map(|(group, _)| group.id.clone());
-            Ok(OverrideCommand { change: Override::Enable(names(true)), groups: single.into_iter().collect() })
+            Ok(OverrideCommand {
+                change: Override::Enable(names(true)),
+                groups: single.into_iter().collect(),
+                may_undo: false,
+            })
         }
         ResourceAction::Restart => {
             let is_active = |spec: &&ResourceSpec| {
@@ -119,7 +148,7 @@ pub(crate) fn resource_command(
             }
             check_restartable(state, &ids)?;
             let groups = state.running_groups().map(|group| group.id.clone()).collect();
-            Ok(OverrideCommand { change: Override::Restart(ids), groups })
+            Ok(OverrideCommand { change: Override::Restart(ids), groups, may_undo: false })
         }
     }
 }
@@ -202,11 +231,11 @@ pub(crate) fn override_request(
     requester: &str,
 ) -> Result<CommandProposal, Reply> {
     require_history_version(cluster)?;
-    let OverrideCommand { change, groups } = command;
+    let OverrideCommand { change, groups, may_undo } = command;
     let request = requests.next_request(cluster);
     let description = change.to_string();
     let entry = Entry::Override { request: request.clone(), change: change.clone(), by: requester.to_owned() };
-    let goal = CommandGoal::Overridden { change, checked: None };
+    let goal = CommandGoal::Overridden { change, checked: None, undo: may_undo.then_some(Undo::OnFailure) };
     Ok(CommandProposal { groups, wait, ..CommandProposal::new(request, entry, goal) }.with_event(
         "record",
         description,

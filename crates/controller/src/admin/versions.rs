@@ -71,7 +71,11 @@ pub(crate) fn commit_version_request(
     require_history_version(cluster)?;
     let request = requests.next_request(cluster);
     let goal = CommandGoal::Message(format!("Version {} was submitted.", version.number));
-    let fallback = may_revert.then_some(RevertTarget::BeforeVersion { number: version.number, id: version.id });
+    // The fallback is the last version that was verified.
+    let open = cluster.cluster_state().and_then(|state| state.versions.verification.as_ref()?.fallback.clone());
+    let inherited = open.filter(|fallback| matches!(fallback, RevertTarget::BeforeVersion { .. }));
+    let fallback =
+        may_revert.then(|| inherited.unwrap_or(RevertTarget::BeforeVersion { number: version.number, id: version.id }));
     Ok(CommandProposal::new(
         request.clone(),
         with_verification(cluster, Entry::Version { request, version }, fallback),

@@ -232,12 +232,15 @@ impl Cluster {
     /// Returns the newest version of each node in the cluster state, if all of them are members and support `version`.
     pub(crate) fn unanimous_version_support(&self, version: u8) -> Option<Vec<VersionSupport>> {
         let state = self.state_with_pending()?;
-        if !self.supports_version(version) {
+        // A node that has been seen with an older release must be able to join.
+        if !self.supports_version(version)
+            || self.wire_versions.peer_max_version.values().any(|(newest, _)| *newest < version)
+        {
             return None;
         }
 
         let mut support = Vec::new();
-        for (name, node) in &state.nodes {
+        for (name, node) in state.nodes_deciding_version() {
             let newest =
                 if *name == self.local { Some(self.supported_versions().1) } else { self.member_newest_version(name) };
             let newest_version = newest.filter(|newest| node.member == MemberState::Admitted && *newest >= version)?;

@@ -1,6 +1,7 @@
 //! Emits the events and alerts that describe applied log entries to the operator.
 
 use crate::Severity;
+use crate::alerts::incidents::record_interruptions;
 use crate::alerts::triggers::alert_applied_entry;
 use crate::cluster::Cluster;
 use crate::dc::Dc;
@@ -36,7 +37,7 @@ impl Dc {
         }
 
         let history = &mut fx.alerts.history;
-        history.incidents.record_entry(cluster, &history.last_owners, entry);
+        record_interruptions(&mut history.incidents, cluster, &history.last_owners, entry);
         report_entry(cluster, fx, now, entry);
         self.count_flaps(cluster, fx, now, entry);
     }

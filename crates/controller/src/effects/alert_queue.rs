@@ -1,9 +1,9 @@
 //! The state of undelivered alerts: the rate limit of each series, the alerts that another node should send, and the
 //! history that determines the next alert.
 
+use super::incidents::Incidents;
 use crate::effects::alert::Alert;
 use crate::effects::totals::FailureTotals;
-use crate::incidents::Incidents;
 use hearth_cib::{ClusterState, MemberState};
 use hearth_types::{AlertId, AssignmentId, GroupId, Incarnation, NodeName, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};

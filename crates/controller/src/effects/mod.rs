@@ -5,6 +5,7 @@ pub(crate) mod alert;
 pub(crate) mod alert_queue;
 pub(crate) mod event;
 pub(crate) mod event_log;
+pub(crate) mod incidents;
 pub(crate) mod totals;
 
 use crate::effects::alert_queue::Alerts;

@@ -2,13 +2,13 @@
 //! replies.
 
 use crate::Severity;
-use crate::admin::change_nodes::{parse_node_addition, reply_if_already_listed};
 use crate::admin::maintenance::maintenance_request;
 use crate::admin::move_groups::resolve_move;
+use crate::admin::node_list::{parse_node_change, reply_if_already_listed};
+use crate::admin::old_protocol::crm_file::{RewriteCommand, leaves_resources_to_dc};
 use crate::admin::overrides::{override_request, resource_command, standby_command};
 use crate::admin::release::release_request;
 use crate::admin::review::ReloadPrecedence;
-use crate::admin::rewrite::{RewriteCommand, leaves_resources_to_dc};
 use crate::admin::versions::{commit_version_request, history_reply, require_history_version};
 use crate::admin::{
     MoveSpec, PROPAGATION_TIME, clear_request, event_subject, failback_request, maintenance, move_request,
@@ -22,7 +22,7 @@ use crate::node::Node;
 use crate::requests::{CommandProposal, DeferredTakeover};
 use crate::resources::node_attributes;
 use hearth_cib::{DRILL_SUFFIX, RequestKind, RequestLabel};
-use hearth_config::{Config, NodeListChange};
+use hearth_config::Config;
 use hearth_control::{GroupSelector, Reply, Request};
 use hearth_types::{NodeName, Timestamp};
 use std::time::Duration;
@@ -60,7 +60,7 @@ impl Node {
             }
             Request::Clear { resource } => self.command_clear(now, token, resource.as_deref(), &requester),
             Request::Release { name } => self.command_release(now, token, &name, &requester),
-            Request::Reload { .. } | Request::Files { .. } => {
+            Request::Reload { .. } | Request::Files { .. } | Request::Change { .. } => {
                 // The driver reads the files, so it answers these requests itself and never passes them on.
                 self.fx.reply(token, refused("this hearthd has no configuration files".to_owned(), None, false), false);
             }
@@ -77,12 +77,11 @@ impl Node {
                     self.fx.reply(token, refusal, false);
                 }
             }
-            Request::NodeAdd { node, ucast } => {
-                self.command_change_node_list(now, token, parse_node_addition(&node, &ucast), &requester)
+            Request::NodeAdd { .. } | Request::NodeRemove { .. } => {
+                self.command_change_node_list(now, (token, false), &request, &requester)
             }
-            Request::NodeRemove { node } => {
-                let change = NodeListChange::Remove { node: NodeName::new(&node), addresses: Vec::new() };
-                self.command_change_node_list(now, token, Ok(change), &requester);
+            Request::PrepareNodes { command } => {
+                self.command_change_node_list(now, (token, true), &command, &requester)
             }
             Request::ConfirmOff { node } => self.command_fence_or_confirm_off(now, (token, true), &node, &requester),
             Request::AlertTest => send_test_alert(&mut self.fx, &self.cluster, now, token, &requester),
@@ -106,7 +105,7 @@ impl Node {
                     .and_then(|command| override_request(&mut self.requests, &self.cluster, command, wait, &requester));
                 self.submit_command(now, token, proposal);
             }
-            Request::Rewrite { before: previous_digest, text, previous: previous_text } => {
+            Request::Rewrite { before: previous_digest, text, previous: previous_text, .. } => {
                 self.command_rewrite(now, token, RewriteCommand { previous_digest, text, previous_text, requester })
             }
             Request::Move { name, from, to, wait } => {
@@ -307,16 +306,17 @@ impl Node {
     fn command_change_node_list(
         &mut self,
         now: Timestamp,
-        token: u64,
-        change: Result<NodeListChange, Reply>,
+        (token, only_prepares): (u64, bool),
+        request: &Request,
         by: &str,
     ) {
+        let change = parse_node_change(request);
         if let Some(reply) = change.as_ref().ok().and_then(|change| reply_if_already_listed(&self.cluster, change)) {
             return self.fx.reply(token, reply, false);
         }
         let state = writable_state(&self.cluster, &self.lease, &self.epoch);
         match change.and_then(|change| self.node_changes.validate_change(&self.cluster, state, change)) {
-            Ok(change) => self.node_changes.begin_command(&mut self.fx, now, token, change, by),
+            Ok(change) => self.node_changes.begin_command(&mut self.fx, now, (token, only_prepares), change, by),
             Err(refusal) => self.fx.reply(token, refusal, false),
         }
     }

@@ -8,10 +8,10 @@ mod execution;
 mod receiving;
 mod replication;
 
-use crate::admin::change_nodes::NodeListChanges;
 use crate::admin::merge::MergeState;
+use crate::admin::node_list::NodeListChanges;
+use crate::admin::old_protocol::crm_file::RewriteState;
 use crate::admin::review::ReloadPrecedence;
-use crate::admin::rewrite::RewriteState;
 use crate::admin::versions::{VersionInstaller, report_install_failure};
 use crate::agreement::Agreement;
 use crate::agreement::message::PeerMessage;

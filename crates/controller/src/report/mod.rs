@@ -14,8 +14,8 @@ mod summary;
 pub(crate) mod view;
 
 use crate::admin::maintenance::maintenance_views;
+use crate::alerts::incidents::{Interruption, explain_interruption};
 use crate::cluster::Cluster;
-use crate::incidents::Interruption;
 use crate::lease::disk_lock::peer_tiebreaker_warning;
 use crate::report::summary::{Headline, describe_refused_packets};
 use crate::report::view::ReportContext;
@@ -163,7 +163,7 @@ impl ReportContext<'_> {
             owner == self.cluster.local() && group.resources.iter().any(|id| id == report.resource.as_str())
         });
         let failure = failure.and_then(|report| Interruption::from_report(&report.resource, &report.kind));
-        history.incidents.explain(self.cluster, &id, owner, failure.unwrap_or(Interruption::Other))
+        explain_interruption(&history.incidents, self.cluster, &id, owner, failure.unwrap_or(Interruption::Other))
     }
 
     fn status_notes(&self, now: Timestamp) -> Vec<String> {

@@ -7,7 +7,7 @@ use crate::resources::blocked_starts::delayed_operation;
 use hearth_cib::ClusterState;
 use hearth_control::{GroupHealth, GroupView, Health, ResourceView, RunState, Status};
 use hearth_scheduler::Plan;
-use hearth_types::{GroupSpec, NodeName, Timestamp};
+use hearth_types::{GroupSpec, NodeName, OpAction, Timestamp};
 
 /// Returns the state of a group that is not started, naming the members that are missing if others are running.
 fn describe_group_outage(group: &GroupView, status: &Status) -> String {
@@ -100,12 +100,15 @@ impl ReportContext<'_> {
         Some(headline.with_detail(super::risk::describe_unwritable_nodes(status)))
     }
 
-    /// Returns the command that ends the draining of a reachable node, if a group has no node.
+    /// Returns the command that ends the draining of a reachable node, if a group has no node that can start it.
     fn drained_node_remedy(&self, cluster_state: &ClusterState, group: &GroupSpec) -> Option<String> {
         let is_up = |node: &&NodeName| *node == self.cluster.local() || self.cluster.is_reachable(node);
         let node = cluster_state.overrides.standby.keys().find(is_up)?;
-        let is_unassigned = !cluster_state.assignments.contains_key(&group.id);
-        is_unassigned.then(|| format!("{node} is drained: run `hearth node online {node}` to let it run resources."))
+        let has_failed = |owner| {
+            group.resources.iter().any(|member| cluster_state.failure_count(&member.id, owner, OpAction::Start) > 0)
+        };
+        let needs_node = cluster_state.assignments.get(&group.id).is_none_or(|assignment| has_failed(&assignment.node));
+        needs_node.then(|| format!("{node} is drained: run `hearth node online {node}` to let it run resources."))
     }
 
     /// Returns the explanation for a group whose node is silent while no other node may take over. `label` names the group.

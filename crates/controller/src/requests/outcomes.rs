@@ -2,7 +2,7 @@
 //! have changed are evaluated again.
 
 use crate::cluster::Cluster;
-use crate::requests::overrides::override_outcome;
+use crate::requests::overrides::{absent_peer_note, override_outcome};
 use crate::requests::{CommandGoal, PendingCommand, is_request_applied};
 use hearth_cib::{ClusterState, Failure, RequestId, ResourceState};
 use hearth_control::Reply;
@@ -165,12 +165,16 @@ pub(crate) fn command_outcome(
         let text = format!("{node} is confirmed off; its groups can fail over.");
         return Some(Reply::Done { text, took_ms, notes: Vec::new() });
     }
-    if let CommandGoal::Overridden { change, checked } = &mut command.goal {
+    if let CommandGoal::Overridden { change, checked, undo } = &mut command.goal {
         if !command.wait {
-            return Some(Reply::Done { text: format!("In progress: {change}."), took_ms, notes: Vec::new() });
+            return Some(Reply::Done {
+                text: format!("In progress: {change}."),
+                took_ms,
+                notes: Vec::from_iter(absent_peer_note(cluster, state, change)),
+            });
         }
         let is_new = checked.replace(state.applied) != Some(state.applied);
-        return is_new.then(|| override_outcome(cluster, state, change, &command.groups, took_ms, alive))?;
+        return is_new.then(|| override_outcome(cluster, state, (change, undo), &command.groups, took_ms, alive))?;
     }
 
     if !command.wait {
@@ -266,7 +270,7 @@ fn group_outcome(state: &ClusterState, group: &GroupId, request: &RequestId, goa
 
 /// Describes the newest failed start of the group on a node that meets the goal, which explains why the group is not
 /// there.
-fn describe_failed_start(state: &ClusterState, group: &GroupSpec, goal: &CommandGoal) -> Option<String> {
+pub(super) fn describe_failed_start(state: &ClusterState, group: &GroupSpec, goal: &CommandGoal) -> Option<String> {
     let describe_failure = |((resource, node, action), failure): (&(ResourceId, NodeName, OpAction), &Failure)| {
         let is_on_target = *action == OpAction::Start && goal.is_met_by(node, Some(group));
         let is_member = group.resources.iter().any(|member| member.id == *resource);

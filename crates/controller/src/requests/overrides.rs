@@ -1,7 +1,9 @@
 //! Determines when a command that changes the overrides is complete, and with which result.
 
 use crate::cluster::Cluster;
-use hearth_cib::{ClusterState, Override};
+use crate::requests::outcomes::describe_failed_start;
+use crate::requests::{CommandGoal, Undo};
+use hearth_cib::{ClusterState, MemberState, Override};
 use hearth_control::Reply;
 use hearth_scheduler::{LiveView, Plan};
 use hearth_types::output::summarize_failure;
@@ -81,11 +83,11 @@ fn success_message(state: &ClusterState, change: &Override) -> String {
 }
 
 /// Returns the reply to an override command that has completed or cannot make further progress, and `None` while it is
-/// in progress. `groups` lists the groups that should be running afterwards.
+/// in progress. `groups` lists the groups that should be running afterwards. Sets the reason in `undo` if one of them cannot start.
 pub(super) fn override_outcome(
     cluster: &Cluster,
     state: &ClusterState,
-    change: &Override,
+    (change, undo): (&Override, &mut Option<Undo>),
     groups: &[GroupId],
     took_ms: u64,
     alive: impl FnOnce() -> LiveView,
@@ -99,17 +101,20 @@ pub(super) fn override_outcome(
     let down = || groups.iter().filter_map(|id| state.model.group(id)).filter(is_down);
     let unfinished = unfinished_group(state, change);
     if unfinished.is_none() && down().next().is_none() {
-        return Some(Reply::Done {
-            text: success_message(state, change),
-            took_ms,
-            notes: describe_failed_starts(state, change),
-        });
+        if let Some(Undo::Because(reason)) = undo {
+            let help =
+                "fix that, run `hearth clear`, and repeat the command; --force drains the node anyway".to_owned();
+            return Some(Reply::Failed { reason: format!("the drain was undone, because {reason}"), help: Some(help) });
+        }
+        let notes = describe_failed_starts(state, change).into_iter().chain(absent_peer_note(cluster, state, change));
+        return Some(Reply::Done { text: success_message(state, change), took_ms, notes: notes.collect() });
     }
 
     if state.may_be_active.keys().any(|(id, node)| is_resource_changing(cluster, state, id, node)) {
         return None;
     }
-    let plan = Some(hearth_scheduler::plan(state, &alive())).filter(|plan| plan.actions.is_empty())?;
+    let alive = alive();
+    let plan = Some(hearth_scheduler::plan(state, &alive)).filter(|plan| plan.actions.is_empty())?;
     let explain =
         |group: &GroupSpec| format!("{} is not running: {}", group.id, explain_group_state(state, &plan, group));
     let (group, reason) = match unfinished {
@@ -117,12 +122,43 @@ pub(super) fn override_outcome(
             (group, format!("{} has not stopped: {}", group.id, explain_group_state(state, &plan, group)))
         }
         None if matches!(change, Override::Standby(_)) => {
+            if let Some(reason) = describe_harm(state, &alive, &plan, down()).filter(|_| undo.is_some()) {
+                *undo = Some(Undo::Because(reason));
+                return None;
+            }
             let notes = down().take(MAX_LISTED_GROUPS).map(explain).collect();
             return Some(Reply::Done { text: success_message(state, change), took_ms, notes });
         }
         _ => unfinished.or_else(|| down().next()).map(|group| (group, explain(group)))?,
     };
-    Some(Reply::Failed { reason, help: Some(format!("the command remains in effect; see `hearth why {}`", group.id)) })
+    let effect = if matches!(undo, Some(Undo::Because(_))) { "was undone" } else { "remains in effect" };
+    Some(Reply::Failed { reason, help: Some(format!("the command {effect}; see `hearth why {}`", group.id)) })
+}
+
+/// Returns why a fault keeps one of these groups down. A group that the configuration allows on no other node is expected to stop.
+fn describe_harm<'a>(
+    state: &ClusterState,
+    alive: &LiveView,
+    plan: &Plan,
+    mut down: impl Iterator<Item = &'a GroupSpec>,
+) -> Option<String> {
+    down.find_map(|group| {
+        let has_fault = state.node_order.iter().any(|node| hearth_scheduler::has_fault(state, alive, group, node));
+        let reason = || format!("{} is not running: {}", group.id, explain_group_state(state, plan, group));
+        has_fault.then(|| describe_failed_start(state, group, &CommandGoal::Applied).unwrap_or_else(reason))
+    })
+}
+
+/// Returns a warning if `hearth resource stop` will later reach a peer that may be running the resource on its own.
+pub(super) fn absent_peer_note(cluster: &Cluster, state: &ClusterState, change: &Override) -> Option<String> {
+    let peer = cluster.pair_peer().filter(|_| matches!(change, Override::Disable(_)))?;
+    let local = cluster.local();
+    matches!(state.nodes.get(&peer)?.member, MemberState::Lost | MemberState::NeverJoined).then(|| {
+        format!(
+            "{peer} is offline, and this command will also apply there when the nodes meet. To stop only the copy on {local}, run \
+             `hearth node standby {local} --force`, and then undo this command with `hearth resource start`"
+        )
+    })
 }
 
 /// Returns true if a node is still working on a resource.

@@ -3,4 +3,5 @@
 pub(crate) mod control;
 pub(crate) mod deploy;
 pub(crate) mod reload;
+pub(crate) mod transaction;
 pub(crate) mod versions;

@@ -1,5 +1,6 @@
 //! Reads the configuration files, and derives the daemon's directories, keys and script settings from them.
 
+pub(crate) mod fallback;
 pub mod files;
 pub(crate) mod setup;
 pub(crate) mod tools;

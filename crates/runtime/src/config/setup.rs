@@ -57,13 +57,22 @@ impl DaemonError {
     }
 }
 
-/// Reads and checks the configuration files. Returns the configuration, and its warnings and notes as text. `node`
-/// overrides the host name, as the file nodeinfo does.
+/// A configuration with which the daemon can start.
+pub struct StartConfig {
+    /// The parsed configuration.
+    pub config: Config,
+    /// The warnings and notes, as text.
+    pub notes: String,
+    pub(crate) sources: Sources,
+}
+
+/// Reads and checks the configuration files. `node` overrides the host name, as the file nodeinfo does.
 ///
 /// # Errors
 /// [`DaemonError::Diagnostics`] with the diagnostics of all files.
-pub fn load_config(dirs: &Directories, node: Option<&str>) -> Result<(Config, String), DaemonError> {
-    parse_sources(&read_sources(dirs, node)?, dirs)
+pub fn load_config(dirs: &Directories, node: Option<&str>) -> Result<StartConfig, DaemonError> {
+    let sources = read_sources(dirs, node)?;
+    parse_sources(&sources, dirs).map(|(config, notes)| StartConfig { config, notes, sources })
 }
 
 /// Reads the configuration files, after completing an installation that was interrupted.

@@ -7,6 +7,7 @@ use crate::admin::reload::{
     ConfigEdit, LoadResult, LoadedConfig, PendingReload, ReloadJob, ReloadOutcome, ReloadRequester, RunningConfig,
     describe_changes, try_realtime, wait_for_load,
 };
+use crate::admin::transaction::{Requester, Transaction};
 use crate::admin::versions::edit::config_files;
 use crate::config::files::LocalEnvironment;
 use crate::config::setup::{DaemonError, Directories, script_settings};
@@ -81,7 +82,7 @@ pub(crate) struct MainThread {
 
 impl MainThread {
     pub(crate) fn start(
-        config: Config,
+        (config, running): (Config, hearth_config::Sources),
         (log, history): (Log, EventHistory),
         dirs: Directories,
         (node, version, commit): (Option<String>, &str, Option<&'static str>),
@@ -98,9 +99,6 @@ impl MainThread {
         let clients = ControlClients::new(commit);
         let listener = control::listen(&dirs.run.join("control"))?;
         let (requests_tx, requests) = tokio::sync::mpsc::channel(1);
-        // A read error is unlikely, because the files were parsed a moment ago. If they were removed since, `hearth
-        // apply` shows all of their text as new.
-        let running = crate::config::setup::read_sources(&dirs, node.as_deref()).unwrap_or_default();
         let (readiness, worker) = ReadinessTester::new(&config, script_settings(&config, &dirs));
         let deploy = DeployService::new(
             &config,
@@ -118,6 +116,7 @@ impl MainThread {
             dirs.state.clone(),
             dirs.run.clone(),
         ));
+        tokio::spawn(clients.clone().watch_files(deploy.clone()));
         tokio::spawn(control::serve(listener, clients.clone(), to_loop.clone(), requests_tx));
         tokio::spawn(async {
             if let Err(error) = Reaper::immediate().run().await {
@@ -227,7 +226,8 @@ impl MainThread {
                 }
                 _ = hangup.recv(), if pending_reload.is_none() => {
                     let job = ReloadJob::without_edit(false);
-                    pending_reload = Some(self.start_reload("SIGHUP".into(), ReloadRequester::Signal, job));
+                    let by = Requester { user: "SIGHUP".into(), operator: "SIGHUP".into() };
+                    pending_reload = Some(self.start_reload(by.user.clone(), ReloadRequester::Operator(by, None), job));
                 }
                 load_result = wait_for_load(&mut pending_reload) => if let Some(pending) = pending_reload.take() {
                     self.finish_reload(pending, load_result);
@@ -332,8 +332,16 @@ impl MainThread {
     /// Starts handling a request. Returns the reload that it has started, if any.
     fn handle_request(&self, request: MainRequest) -> Option<PendingReload> {
         match request {
-            MainRequest::Reload { by, force, reply_tx } => {
-                Some(self.start_reload(by, ReloadRequester::Client(reply_tx), ReloadJob::without_edit(force)))
+            MainRequest::Reload { by, force, reply_tx } => Some(self.start_reload(
+                by.user.clone(),
+                ReloadRequester::Operator(by, Some(reply_tx)),
+                ReloadJob::without_edit(force),
+            )),
+            MainRequest::Change { by, request, reply_tx } => {
+                Transaction::spawn(self.deploy.clone(), by, |transaction| {
+                    drop(reply_tx.send(transaction.handle(request)))
+                });
+                None
             }
             MainRequest::Load { job, reply_tx } => {
                 Some(self.start_reload(job.title(), ReloadRequester::Deploy { reply_tx, commit: job.commit }, job))
@@ -384,10 +392,10 @@ impl MainThread {
             requester => requester,
         };
 
-        let is_edited = load_result
-            .as_ref()
-            .is_ok_and(|loaded| config_files(&loaded.sources) != config_files(&self.deploy.running_sources()));
-        if is_edited && matches!(requester, ReloadRequester::Client(_) | ReloadRequester::Signal) {
+        let previous = config_files(&self.deploy.running_sources());
+        let is_edited = load_result.as_ref().is_ok_and(|loaded| config_files(&loaded.sources) != previous);
+        let previous = load_result.as_ref().is_ok_and(|loaded| loaded.review.is_current).then_some(previous);
+        if is_edited && matches!(requester, ReloadRequester::Operator(..)) {
             self.deploy.on_manual_change();
         }
 
@@ -403,8 +411,14 @@ impl MainThread {
                 Reply::Refused { reason, .. } => Err(anyhow!(reason)),
                 _ => outcome,
             })),
+            ReloadRequester::Operator(by, reply_tx) if is_edited && matches!(reply, Reply::Done { .. }) => {
+                Transaction::spawn(self.deploy.clone(), by, |transaction| {
+                    transaction.record_reload(previous);
+                    drop(reply_tx.map(|reply_tx| reply_tx.send(reply)));
+                });
+            }
             // The client may have disconnected in the meantime.
-            ReloadRequester::Client(reply_tx) => drop(reply_tx.send(reply)),
+            ReloadRequester::Operator(_, reply_tx) => drop(reply_tx.map(|reply_tx| reply_tx.send(reply))),
             ReloadRequester::Controller { id, .. } => {
                 let result = match reply {
                     Reply::Refused { reason, .. } => Err(reason),
@@ -412,7 +426,6 @@ impl MainThread {
                 };
                 self.to_loop.send_input(Input::NodeListChanged { id, result });
             }
-            ReloadRequester::Signal => {}
         }
     }
 

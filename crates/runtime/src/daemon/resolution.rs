@@ -3,11 +3,12 @@
 //! At boot the name server may come up after hearthd. A node that started without a heartbeat path or a ping node could
 //! wrongly consider its peer dead, so the daemon starts only when it has every address.
 
-use crate::config::files::LocalEnvironment;
-use crate::config::setup::{DaemonError, Directories, accept_parsed, read_sources};
+use crate::config::fallback::with_saved_files;
+use crate::config::files::{LocalEnvironment, REFUSAL_SUFFIX};
+use crate::config::setup::{DaemonError, Directories, StartConfig, accept_parsed, read_sources};
 use crate::os::sys::STACK_SIZE;
 use crate::os::sys::wait_for_signal;
-use hearth_config::{Config, Level};
+use hearth_config::{Level, Sources};
 use nix::sys::signal::{SigSet, Signal};
 use sd_notify::NotifyState;
 use std::io;
@@ -19,7 +20,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The result of reading the configuration once.
 enum ReadAttempt {
     /// The configuration with its rendered warnings.
-    Ready(Box<Config>, String),
+    Ready(Box<StartConfig>),
     /// The only errors are names that do not resolve.
     Unresolved(String),
 }
@@ -28,15 +29,15 @@ enum ReadAttempt {
 /// Returns `None` if SIGTERM or SIGINT ends the wait.
 ///
 /// # Errors
-/// The files have any other error.
-pub fn wait_for_names(dirs: &Directories, node: Option<&str>) -> Result<Option<(Config, String)>, DaemonError> {
+/// The files have any other error, and those that were loaded last are missing or unusable too.
+pub fn wait_for_names(dirs: &Directories, node: Option<&str>) -> Result<Option<StartConfig>, DaemonError> {
     let failed = |error: io::Error| DaemonError::System { context: "cannot wait for host names".into(), error };
     let (mut attempt, mut reported) = (try_read_config(dirs, node)?, None);
     let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP]);
 
     loop {
         let names = match attempt {
-            ReadAttempt::Ready(config, notes) => return Ok(Some((*config, notes))),
+            ReadAttempt::Ready(loaded) => return Ok(Some(*loaded)),
             ReadAttempt::Unresolved(names) => names,
         };
         if reported.as_ref() != Some(&names) {
@@ -74,14 +75,29 @@ pub fn wait_for_names(dirs: &Directories, node: Option<&str>) -> Result<Option<(
 }
 
 fn try_read_config(dirs: &Directories, node: Option<&str>) -> Result<ReadAttempt, DaemonError> {
-    let sources = read_sources(dirs, node)?;
+    let on_disk = read_sources(dirs, node)?;
+    parse_once(dirs, on_disk.clone()).or_else(|error| {
+        let Some(Ok(mut attempt)) = with_saved_files(dirs, &on_disk).map(|saved| parse_once(dirs, saved)) else {
+            return Err(error);
+        };
+        if let ReadAttempt::Ready(loaded) = &mut attempt {
+            let errors = error.to_string();
+            let errors = errors.trim_end().trim_end_matches(REFUSAL_SUFFIX);
+            loaded.notes = format!("{errors}\nhearthd: starting with the last working configuration instead\n");
+        }
+        Ok(attempt)
+    })
+}
+
+fn parse_once(dirs: &Directories, sources: Sources) -> Result<ReadAttempt, DaemonError> {
     let parsed = hearth_config::parse(&sources, &LocalEnvironment::new(&dirs.config));
     let errors: Vec<_> = parsed.diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error).collect();
     if !errors.is_empty() && errors.iter().all(|error| error.code == "unresolvable") {
         let titles: Vec<&str> = errors.iter().map(|error| error.title.as_str()).collect();
         return Ok(ReadAttempt::Unresolved(titles.join("; ")));
     }
-    accept_parsed(&sources, parsed).map(|(config, notes)| ReadAttempt::Ready(Box::new(config), notes))
+    accept_parsed(&sources, parsed)
+        .map(|(config, notes)| ReadAttempt::Ready(Box::new(StartConfig { config, notes, sources })))
 }
 
 fn notify_systemd(state: &[NotifyState<'_>]) {

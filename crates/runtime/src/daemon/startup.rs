@@ -1,6 +1,6 @@
 //! Starts the daemon: opens its files and sockets, connects its threads, and waits for the shutdown.
 
-use crate::config::setup::{DaemonError, Directories, key_ring};
+use crate::config::setup::{DaemonError, Directories, StartConfig, key_ring};
 use crate::core_loop::LoopComponents;
 use crate::core_loop::priority::LoopPriority;
 use crate::core_loop::threads;
@@ -24,7 +24,6 @@ use crate::persistence::storage::{Storage, last_write_age};
 use crate::persistence::volatile::VolatileFiles;
 use crate::report::log::Log;
 use hearth_agents::process::become_subreaper;
-use hearth_config::Config;
 use hearth_controller::{Controller, Start, StartError};
 use hearth_net::AddressAgent;
 use hearth_types::{Incarnation, NodeIdentity};
@@ -37,7 +36,7 @@ use std::sync::Arc;
 /// # Errors
 /// See [`DaemonError`]. Except after [`DaemonError::System`], no resource has been started.
 pub fn run(
-    config: Config,
+    StartConfig { config, sources, .. }: StartConfig,
     dirs: Directories,
     node: Option<String>,
     version: &str,
@@ -126,8 +125,9 @@ pub fn run(
 
     let runtime = build_runtime().map_err(system_error("cannot create the async runtime"))?;
     let result = runtime.block_on(async {
-        let main = MainThread::start(config, (log, history), dirs, (node, version, commit), to_loop, agent, shared)
-            .map_err(system_error("cannot monitor the network (hearthd needs CAP_NET_ADMIN and CAP_NET_RAW)"))?;
+        let main =
+            MainThread::start((config, sources), (log, history), dirs, (node, version, commit), to_loop, agent, shared)
+                .map_err(system_error("cannot monitor the network (hearthd needs CAP_NET_ADMIN and CAP_NET_RAW)"))?;
         let (done_tx, done_rx) = tokio::sync::oneshot::channel();
         std::thread::Builder::new()
             .name("decisions".into())

@@ -68,7 +68,7 @@ pub fn run_director(directories: &Directories, node: Option<&str>, name: &str) -
     let Some(_lock) = run_files.lock()? else { return Ok(()) };
 
     // If the cluster's configuration is invalid, the director continues without it. The daemon reports the errors.
-    let config: Option<Config> = load_config(directories, node).ok().map(|(config, _)| config);
+    let config: Option<Config> = load_config(directories, node).ok().map(|loaded| loaded.config);
     let logging = config.as_ref().map_or_else(Logging::default, |config| config.cluster.logging.clone());
     let (_log, warnings) = Log::start(&logging);
     warnings.iter().for_each(|note| tracing::warn!("{note}"));

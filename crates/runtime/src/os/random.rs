@@ -26,3 +26,11 @@ pub(crate) fn random_id() -> io::Result<u64> {
     let [number] = random_numbers()?;
     Ok(number.max(1))
 }
+
+/// Returns a random id for a version or a key rotation. It has 53 bits, so that every JSON parser represents it exactly.
+///
+/// # Errors
+/// The kernel provides no random numbers.
+pub fn random_json_id() -> io::Result<u64> {
+    Ok(u64::from_le_bytes(random_bytes()?) >> 11)
+}

@@ -83,7 +83,7 @@ fn run_daemon(root: &Path, supervised: bool) -> ExitCode {
 
     let directories = Directories { config: root.join("ha.d"), state: root.join("state"), run: root.join("run") };
     let config = match load_config(&directories, Some("alpha")) {
-        Ok((config, _)) => config,
+        Ok(config) => config,
         Err(error) => {
             eprint!("{error}");
             return exit::EXIT_CONFIG.into();

@@ -439,7 +439,7 @@ impl PlanPlayer<'_> {
 
         if self.plan.uses_load {
             self.world.add_to_timeline(format!("configure load on {}", self.world.site.name(first)));
-            self.world.request(first, Request::Rewrite { before: current, text, previous: None });
+            self.world.request(first, Request::Rewrite { before: current, text, previous: None, force: false });
             return;
         }
 

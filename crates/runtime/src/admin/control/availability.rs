@@ -107,12 +107,8 @@ impl ControlClients {
                 self.state_disk.measure_free_space().await;
             }
 
-            let (token, mut replies) = self.register_request();
-            to_loop.send_input(Input::Request { token, request: Request::Status, by: "hearthd".into() });
-            let response = tokio::time::timeout(SAVE_INTERVAL, replies.recv()).await;
-            self.unregister_request(token);
-            let Ok(Some((reply, _))) = response else { continue };
-            let Reply::Status { status } = *reply else { continue };
+            let reply = self.query_controller(&to_loop, Request::Status, "hearthd".into(), SAVE_INTERVAL).await;
+            let Some(Reply::Status { status }) = reply else { continue };
 
             readiness.observe(&status);
             conditions.observe(&status, clock::now()).into_iter().for_each(|alert| to_loop.send_input(alert));
@@ -130,7 +126,7 @@ impl ControlClients {
                     )
                 };
 
-                for request in reports {
+                for request in reports.into_iter().chain(self.file_report(&status)) {
                     // The reply is ignored, because an older daemon may refuse this request.
                     to_loop.send_input(Input::Request { token: 0, request, by: "hearthd".into() });
                 }

@@ -8,8 +8,10 @@ mod conditions;
 pub(crate) mod migration;
 mod outage_histograms;
 mod state_disk;
+mod unusable_files;
 
 use crate::admin::reload::{ReloadJob, ReloadOutcome};
+use crate::admin::transaction::{Requester, is_transaction};
 use crate::messages::LoopSender;
 use crate::os::clock;
 use crate::secrets;
@@ -77,6 +79,7 @@ pub(crate) struct ControlClients {
     /// The notifier for every event that may affect the availability of a group.
     state_changed: Arc<Notify>,
     state_disk: Arc<StateDisk>,
+    unusable_files: Arc<Mutex<Option<crate::config::fallback::UnusableFiles>>>,
     /// The path and inode of the socket. A clean shutdown removes the socket, so a leftover socket means that the
     /// daemon died.
     socket: Arc<OnceLock<(PathBuf, u64)>>,
@@ -99,6 +102,7 @@ impl Default for ControlClients {
             outages: Arc::default(),
             state_changed: Arc::default(),
             state_disk: Arc::default(),
+            unusable_files: Arc::default(),
             socket: Arc::default(),
             commit: None,
         }
@@ -116,7 +120,9 @@ struct ClientUser {
 /// A request to the main thread about configuration files.
 pub(crate) enum MainRequest {
     /// A request from `hearth reload` to reload the configuration files.
-    Reload { by: String, force: bool, reply_tx: oneshot::Sender<Reply> },
+    Reload { by: Requester, force: bool, reply_tx: oneshot::Sender<Reply> },
+    /// A change of the files of all nodes.
+    Change { by: Requester, request: Request, reply_tx: oneshot::Sender<Reply> },
     /// A file operation on a node, as requested by [`Request::Files`].
     Files { node: String, operation: Box<FileOperation>, reply_tx: oneshot::Sender<Reply> },
     /// A reload for [`crate::admin::deploy`].
@@ -138,6 +144,7 @@ impl ControlClients {
             status.commit = self.commit.map(str::to_owned);
             self.add_history(status);
             self.state_disk.add_warning(status);
+            unusable_files::add_warnings(status);
             if let Some([_, run_dir]) = self.state_disk.directories.get() {
                 migration::add_warning(run_dir, status);
             }
@@ -162,6 +169,24 @@ impl ControlClients {
         self.pending_requests.lock().unwrap_or_else(PoisonError::into_inner).clear();
         // Wait until all clients have read their replies. Clients that take longer than the timeout lose them.
         let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, self.request_permits.acquire_many(MAX_CLIENTS as u32)).await;
+    }
+
+    /// Sends a request to the controller on behalf of the user `by`. Returns `None` if there is no reply within `timeout`.
+    pub(crate) async fn query_controller(
+        &self,
+        to_loop: &LoopSender,
+        request: Request,
+        by: String,
+        timeout: Duration,
+    ) -> Option<Reply> {
+        let (token, mut replies) = self.register_request();
+        to_loop.send_input(Input::Request { token, request, by });
+        let response = tokio::time::timeout(timeout, replies.recv()).await;
+        self.unregister_request(token);
+        if response.is_err() {
+            to_loop.send_input(Input::ClientDisconnected { token });
+        }
+        Some(*response.ok()??.0)
     }
 
     /// Allocates a token for a new request, and returns it with the queue on which the replies will arrive.
@@ -256,6 +281,9 @@ impl ClientConnection {
     }
 
     async fn serve(self, stream: UnixStream, user: ClientUser, _permit: OwnedSemaphorePermit) {
+        let pid = stream.peer_cred().ok().and_then(|credentials| credentials.pid()).filter(|_| user.may_read_secrets);
+        let requester =
+            || Requester { user: user.name.clone(), operator: pid.and_then(sudo_user).unwrap_or(user.name.clone()) };
         let (reader, mut writer) = stream.into_split();
         let mut reader = BufReader::new(reader);
         loop {
@@ -287,8 +315,12 @@ impl ClientConnection {
                         .await
                 }
                 Ok(Request::Reload { force }) => {
+                    let reply = self.send_to_main(|reply_tx| MainRequest::Reload { by: requester(), force, reply_tx });
+                    write_reply(&mut writer, &reply.await).await
+                }
+                Ok(request) if is_transaction(&request) => {
                     let reply =
-                        self.send_to_main(|reply_tx| MainRequest::Reload { by: user.name.clone(), force, reply_tx });
+                        self.send_to_main(|reply_tx| MainRequest::Change { by: requester(), request, reply_tx });
                     write_reply(&mut writer, &reply.await).await
                 }
                 Ok(Request::Files { node, operation }) => {
@@ -400,7 +432,7 @@ fn is_read_only(request: &Request) -> bool {
 fn changes_files(request: &Request) -> bool {
     match request {
         Request::AsDrill { order } => changes_files(order),
-        _ => matches!(request, Request::Files { .. } | Request::CommitVersion { .. }),
+        _ => matches!(request, Request::Files { .. } | Request::CommitVersion { .. } | Request::Change { .. }),
     }
 }
 
@@ -417,7 +449,7 @@ async fn read_line(reader: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<V
 async fn write_reply(writer: &mut OwnedWriteHalf, reply: &Reply) -> io::Result<()> {
     let mut text = serde_json::to_string(reply)?;
     // The cluster state and files are not masked, because a dry run would mistake a masked password for a changed one.
-    if !matches!(reply, Reply::State { .. } | Reply::Files { .. }) {
+    if !matches!(reply, Reply::State { .. } | Reply::Files { .. } | Reply::Change { .. }) {
         text = secrets::mask(&text);
     }
     text.push('\n');
@@ -432,6 +464,14 @@ async fn reject_connection(stream: UnixStream, reason: &str, help: &str) {
 
 fn refusal_reply(reason: &str, help: Option<String>) -> Reply {
     Reply::Refused { reason: reason.to_owned(), help, quorum: false }
+}
+
+/// Returns the name of the user who has started a process through sudo.
+fn sudo_user(pid: i32) -> Option<String> {
+    let environment = std::fs::read(format!("/proc/{pid}/environ")).ok()?;
+    let name = environment.split(|byte| *byte == 0).find_map(|variable| variable.strip_prefix(b"SUDO_USER="))?;
+    let name = hearth_types::output::to_single_line(&String::from_utf8_lossy(name));
+    (!name.is_empty()).then(|| name.chars().take(32).collect())
 }
 
 fn is_privileged_user(credentials: &UCred) -> bool {
@@ -470,7 +510,11 @@ fn fill_in_wall_times(reply: &mut Reply) {
         Reply::Why { why } => {
             why.history.iter_mut().chain(why.latest.as_deref_mut()).for_each(crate::persistence::history::stamp_event)
         }
-        Reply::History { .. } | Reply::Files { .. } => {}
+        Reply::History { .. }
+        | Reply::Files { .. }
+        | Reply::Change { .. }
+        | Reply::ChangeFailed { .. }
+        | Reply::NodesPrepared { .. } => {}
         Reply::State { .. } | Reply::Done { .. } | Reply::Refused { .. } | Reply::Conflict | Reply::Failed { .. } => {}
     }
 }

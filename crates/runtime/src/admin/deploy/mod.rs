@@ -16,11 +16,12 @@ use crate::messages::LoopSender;
 use crate::resources::readiness::ReadinessTester;
 use anyhow::{Context, anyhow, bail};
 use hearth_config::{Config, KeyMethod, Keys, Sources};
-use hearth_control::{ConfigFiles, FileOperation, FileResult, KeyStep, Progress};
+use hearth_control::{ConfigFiles, FileOperation, FileResult, KeyStep, Progress, Reply, Request};
 use hearth_types::NodeName;
 use rpc::Rpc;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 /// The error for a request or response that cannot be decoded.
@@ -42,6 +43,7 @@ struct DeployInner {
     state: Mutex<DeployState>,
     /// Held during an attempt to install a version, so that an older one cannot finish after a newer one.
     install_lock: tokio::sync::Mutex<()>,
+    loaded: tokio::sync::Notify,
 }
 
 struct DeployState {
@@ -91,13 +93,14 @@ impl DeployService {
             clients,
             state,
             install_lock,
+            loaded: Default::default(),
         }));
         tokio::spawn(deploy.clone().update_baseline(None));
         deploy
     }
 
     /// Records the current contents of the files that `version` refers to. Uses the running configuration if `version`
-    /// is `None`.
+    /// is `None`. Also saves the running configuration for the next start.
     async fn update_baseline(self, version: Option<ConfigFiles>) {
         // Reloads and installations would otherwise overwrite each other's update.
         let _installing = match version {
@@ -107,6 +110,7 @@ impl DeployService {
 
         let (directories, running) = (self.0.directories.clone(), self.running_sources());
         let update = move |_: &VersionStore| {
+            crate::config::fallback::save_loaded_files(&directories, &running);
             referenced::update_baseline(&directories, &version.unwrap_or_else(|| config_files(&running)))
         };
         // Without a baseline, an edited file counts as intentionally different, and `hearth apply` reports that.
@@ -115,6 +119,22 @@ impl DeployService {
 
     fn state(&self) -> MutexGuard<'_, DeployState> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn directories(&self) -> &Directories {
+        &self.0.directories
+    }
+
+    /// Sends a request of the user `by` to the controller. Returns `None` if there is no reply within `timeout`.
+    pub(crate) async fn query_controller(&self, request: Request, by: String, timeout: Duration) -> Option<Reply> {
+        self.0.clients.query_controller(&self.0.loop_sender, request, by, timeout).await
+    }
+
+    /// Waits until the attempts to install a version that have been requested so far have ended.
+    pub(crate) async fn wait_for_installation(&self) {
+        // A task that was spawned a moment ago must queue for the lock first.
+        tokio::task::yield_now().await;
+        drop(self.0.install_lock.lock().await);
     }
 
     /// Returns the texts that the running configuration was parsed from.
@@ -128,6 +148,12 @@ impl DeployService {
         (state.running_sources, state.nodes, state.keys) =
             (Arc::new(sources), config.cluster.nodes.clone(), config.keys.clone());
         tokio::spawn(self.clone().update_baseline(None));
+        self.0.loaded.notify_one();
+    }
+
+    /// Waits until the daemon has loaded its files again.
+    pub(crate) async fn wait_for_load(&self) {
+        self.0.loaded.notified().await;
     }
 
     /// Handles an RPC frame from a peer.

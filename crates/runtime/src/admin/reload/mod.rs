@@ -2,6 +2,7 @@
 
 mod job;
 mod preflight;
+mod trial;
 
 pub(crate) use job::{ConfigEdit, ReloadJob, ReloadOutcome};
 
@@ -203,6 +204,12 @@ impl LoadedConfig {
             loaded.file_check.failing_checks = failing;
         }
 
+        if let Some(ConfigEdit::Check(files)) = &job.edit
+            && !loaded.config.resources.is_witness(&loaded.config.cluster.local)
+        {
+            trial::try_scripts(&dirs, &loaded.config, files, &mut loaded.file_check).await;
+        }
+
         // The controller refuses new heartbeat paths that have no carrier, so it must learn of them first.
         crate::network::watcher::watch_heartbeat_interfaces(&interfaces, &loaded.config, &to_loop)
             .map_err(|error| failed(&error))?;
@@ -223,6 +230,7 @@ impl LoadedConfig {
         loaded.file_check.missing = (!is_witness).then_some(missing);
         (loaded.file_check.undone, loaded.file_check.is_current) =
             (loaded.review.undone_changes.clone(), loaded.review.is_current);
+        loaded.file_check.stranded.clone_from(&loaded.review.stranded_groups);
         loaded.review.is_stale &= loaded.precedence == ReloadPrecedence::UnlessOutdated;
 
         let refusals = job.refusal_reasons(&loaded.file_check, &loaded.review);
@@ -386,10 +394,8 @@ pub(crate) type LoadResult = Result<LoadedConfig, DaemonError>;
 
 /// The party that requested a reload and is waiting for its result.
 pub(crate) enum ReloadRequester {
-    /// A SIGHUP signal, which needs no reply.
-    Signal,
-    /// A client of the control socket.
-    Client(tokio::sync::oneshot::Sender<Reply>),
+    /// A client of the control socket, or a SIGHUP signal, which needs no reply.
+    Operator(crate::admin::transaction::Requester, Option<tokio::sync::oneshot::Sender<Reply>>),
     /// The controller, which has requested an edit of the files. Without `commit`, the edit is only tried.
     Controller { id: u64, commit: bool },
     /// [`crate::admin::deploy`]. Without `commit`, the files are only checked.

@@ -3,7 +3,9 @@
 
 use super::referenced;
 use super::store::VersionStore;
-use crate::config::files::{FileReplacement, replace_together, restrict_if_secret, restricted_mode};
+use crate::config::files::{
+    FileReplacement, decode_for_edit, decoded, read_for_edit, replace_together, restrict_if_secret, restricted_mode,
+};
 use crate::config::setup::Directories;
 use anyhow::bail;
 use hearth_config::{FileKind, KeyMethod, Keys, Sources};
@@ -35,6 +37,18 @@ fn mode_of(path: &Path) -> Option<u32> {
     Some(std::fs::metadata(path).ok()?.permissions().mode() & 0o777)
 }
 
+/// Takes the permissions that `mode` lacks from the group and the other users of a file, if that exists.
+fn restrict_mode(path: &Path, mode: u32) -> io::Result<()> {
+    mode_of(path)
+        .map_or(Ok(()), |existing| std::fs::set_permissions(path, Permissions::from_mode(existing & (mode | 0o700))))
+}
+
+/// Returns `text` with the encoding and the line endings of the file at `path`, if those can represent it.
+fn encode_like(path: &Path, text: &str) -> Vec<u8> {
+    let encoded = read_for_edit(path).ok().map(|old| decode_for_edit(&old).1.encode(text));
+    encoded.filter(|bytes| decoded(bytes).is_ok_and(|again| again == text)).unwrap_or_else(|| text.into())
+}
+
 /// Returns true if the files on disk have been edited locally. That is the case if they match neither the running
 /// configuration nor an installed version that is waiting for a restart.
 pub(crate) fn has_edits(directories: &Directories, on_disk: &ConfigFiles, running: &Sources) -> bool {
@@ -59,14 +73,16 @@ pub(crate) fn install_files(directories: &Directories, on_disk: &ConfigFiles, fi
         let new = &files.referenced[&path];
         let bytes = referenced::decode_contents(new)
             .ok_or_else(|| io::Error::other(format!("the copy of {path} is damaged")))?;
-        copies.push((path, bytes, new.mode & 0o777));
+        restrict_mode(&directories.config.join(&path), new.mode)?;
+        copies.push((path, new, bytes));
     }
     let mut replacements: Vec<_> =
-        copies.iter().map(|(name, bytes, mode)| FileReplacement { name, bytes: Some(bytes), mode: *mode }).collect();
+        copies.iter().map(|(name, file, bytes)| referenced::replacement_for(name, file, bytes)).collect();
 
     let kinds = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm];
     let old_and_new = on_disk.texts().into_iter().zip(files.texts());
-    for (kind, ((name, old), (_, new))) in kinds.into_iter().zip(old_and_new) {
+    let contents = files.texts().map(|(name, text)| Some(encode_like(&directories.config.join(name), text?)));
+    for ((kind, bytes), ((name, old), (_, new))) in kinds.into_iter().zip(&contents).zip(old_and_new) {
         let path = directories.config.join(name);
         new.map_or(Ok(()), |text| restrict_if_secret(&path, kind, text))?;
         if old == new {
@@ -76,10 +92,8 @@ pub(crate) fn install_files(directories: &Directories, on_disk: &ConfigFiles, fi
         // Permissions are only ever restricted, and that happens before the file contains a new password.
         let mode =
             files.modes.get(name).zip(new).map_or(0o600, |(mode, text)| restricted_mode(mode & 0o666, kind, text));
-        if let Some(existing) = mode_of(&path).filter(|_| new.is_some()) {
-            std::fs::set_permissions(&path, Permissions::from_mode(existing & (mode | 0o700)))?;
-        }
-        replacements.push(FileReplacement { name, bytes: new.map(str::as_bytes), mode });
+        new.map_or(Ok(()), |_| restrict_mode(&path, mode))?;
+        replacements.push(FileReplacement { name, bytes: bytes.as_deref(), mode, owner: None });
     }
     replace_together(&directories.config, &replacements)
 }

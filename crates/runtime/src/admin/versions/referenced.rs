@@ -3,20 +3,17 @@
 //! Such a file may differ between nodes on purpose. A node therefore writes it only if it is missing, or if the local copy has
 //! contents that the version is known to replace.
 
+use super::discovery::{find_referenced_files, is_distributable};
 use super::store::VersionStore;
 use crate::config::files::{FileReplacement, replace_together};
 use crate::config::setup::Directories;
 use hearth_control::{CONFIG_BYTES_MAX, ConfigFiles, ReferencedFile};
+use nix::unistd::{Group, User};
 use sha2::{Digest, Sha256};
-use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Component, Path};
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
-/// The files that are never distributed as referenced files, because they are distributed separately or are specific to
-/// one node.
-const EXCLUDED_FILES: [&str; 5] = ["ha.cf", "haresources", "resources.crm", "authkeys", "nodeinfo"];
-/// The number of directory levels that are searched.
-const MAX_DEPTH: usize = 4;
 /// The number of digests of earlier contents that are kept for each file.
 const MAX_REPLACED_DIGESTS: usize = 32;
 
@@ -29,56 +26,6 @@ pub(crate) struct FileComparison {
     pub(crate) differing_files: Vec<String>,
 }
 
-/// Returns true if `path` is a relative path that stays inside the directory, and names no hidden or excluded file.
-fn is_distributable(path: &str) -> bool {
-    let is_plain =
-        |part: Component<'_>| matches!(part, Component::Normal(name) if !name.as_encoded_bytes().starts_with(b"."));
-    let is_canonical =
-        !path.is_empty() && !path.ends_with('/') && !path.contains("/.") && !path.contains(char::is_control);
-    is_canonical && Path::new(path).components().all(is_plain) && !EXCLUDED_FILES.contains(&path)
-}
-
-/// Adds the regular files below `directory`/`prefix`. Links are not followed, because they lead to files of other packages.
-fn list_files(directory: &Path, prefix: &str, depth: usize, found: &mut Vec<String>) {
-    for entry in std::fs::read_dir(directory.join(prefix)).into_iter().flatten().flatten() {
-        let (Ok(name), Ok(kind)) = (entry.file_name().into_string(), entry.file_type()) else { continue };
-        let path = format!("{prefix}{name}");
-        if is_distributable(&path) && kind.is_file() {
-            found.push(path);
-        } else if is_distributable(&path) && kind.is_dir() && depth > 1 {
-            list_files(directory, &format!("{path}/"), depth - 1, found);
-        }
-    }
-}
-
-/// Returns the words and arguments of a configuration file, without its comment lines.
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
-    lines.flat_map(|line| line.split(|character: char| character.is_whitespace() || ":=,\"'".contains(character)))
-}
-
-/// Returns the relative paths of the files that the configuration refers to, either directly or through a `.balance`
-/// file.
-pub fn find_referenced_files(directory: &Path, files: &ConfigFiles) -> BTreeSet<String> {
-    let mut present = Vec::new();
-    list_files(directory, "", MAX_DEPTH, &mut present);
-    let files_named_by = |words: BTreeSet<&str>| -> BTreeSet<String> {
-        let is_named = |path: &&String| {
-            let absolute = directory.join(path).display().to_string();
-            let short = ["resource.d/", "conf/"].iter().find_map(|prefix| path.strip_prefix(prefix)).unwrap_or(path);
-            [absolute.as_str(), short].iter().any(|name| words.contains(name.strip_suffix(".balance").unwrap_or(name)))
-        };
-        present.iter().filter(is_named).cloned().collect()
-    };
-
-    let mut found = files_named_by(files.texts().into_iter().filter_map(|(_, text)| text).flat_map(words).collect());
-    let balancers = found.iter().filter(|path| path.ends_with(".balance"));
-    let texts: Vec<String> =
-        balancers.filter_map(|path| crate::config::files::read_text(&directory.join(path)).ok()?).collect();
-    found.extend(files_named_by(texts.iter().flat_map(|text| words(text)).collect()));
-    found
-}
-
 /// Reads a regular file that is small enough to be distributed.
 fn read_referenced_file(directory: &Path, path: &str) -> Option<ReferencedFile> {
     let path = directory.join(path);
@@ -86,8 +33,32 @@ fn read_referenced_file(directory: &Path, path: &str) -> Option<ReferencedFile> 
         .symlink_metadata()
         .ok()
         .filter(|metadata| metadata.is_file() && metadata.len() <= CONFIG_BYTES_MAX as u64)?;
-    let (hex, mode) = (hex::encode(std::fs::read(&path).ok()?), metadata.permissions().mode() & 0o777);
-    Some(ReferencedFile { hex, mode, ..ReferencedFile::default() })
+
+    // The directories of another node may be more open, so the copy itself must exclude those whom these directories exclude.
+    let (mut mode, mut uid) = (metadata.mode() & 0o777, metadata.uid());
+    let parents = path.ancestors().skip(1).take_while(|parent| parent.starts_with(directory));
+    for parent in parents.filter_map(|parent| parent.metadata().ok()).filter(|parent| parent.mode() & 0o001 == 0) {
+        let admits_group = parent.mode() & 0o010 != 0 && parent.gid() == metadata.gid();
+        mode &= if admits_group { 0o770 } else { 0o700 };
+        uid = if admits_group || parent.uid() == uid { uid } else { 0 };
+    }
+
+    let owner = ((uid, metadata.gid()) != (0, 0)).then(|| {
+        let user = User::from_uid(uid.into()).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name);
+        let group = Group::from_gid(metadata.gid().into()).ok().flatten();
+        (user, group.map_or_else(|| metadata.gid().to_string(), |group| group.name))
+    });
+    Some(ReferencedFile { hex: hex::encode(std::fs::read(&path).ok()?), mode, owner, ..ReferencedFile::default() })
+}
+
+/// Returns the replacement that writes a copy. If this node lacks the user or the group, root takes its place.
+pub(crate) fn replacement_for<'a>(name: &'a str, file: &ReferencedFile, bytes: &'a [u8]) -> FileReplacement<'a> {
+    let owner = file.owner.as_ref().map(|(user, group)| {
+        let uid = User::from_name(user).ok().flatten().map(|user| user.uid.as_raw()).or(user.parse().ok());
+        let gid = Group::from_name(group).ok().flatten().map(|group| group.gid.as_raw()).or(group.parse().ok());
+        (uid.unwrap_or(0), gid.unwrap_or(0))
+    });
+    FileReplacement { name, bytes: Some(bytes), mode: file.mode & 0o777, owner }
 }
 
 pub(crate) fn content_digest(file: &ReferencedFile) -> String {
@@ -95,7 +66,7 @@ pub(crate) fn content_digest(file: &ReferencedFile) -> String {
 }
 
 /// Returns the bytes of a file, or `None` if a peer has sent something that is not hexadecimal.
-pub(crate) fn decode_contents(file: &ReferencedFile) -> Option<Vec<u8>> {
+pub fn decode_contents(file: &ReferencedFile) -> Option<Vec<u8>> {
     hex::decode(&file.hex).ok()
 }
 
@@ -135,6 +106,24 @@ pub(crate) fn attach_local_copies(directories: &Directories, files: ConfigFiles)
     files
 }
 
+/// Returns `files` with the files that they refer to, as those were before any edit that has not been applied.
+pub(crate) fn attach_unedited_copies(directories: &Directories, files: ConfigFiles) -> ConfigFiles {
+    let (store, mut files) = (VersionStore::new(&directories.state), attach_local_copies(directories, files));
+    let installed = store.installed_files().unwrap_or_default().referenced;
+    for (path, file) in files.referenced.iter_mut().filter(|(_, file)| file.is_edited) {
+        let saved = store.unedited_copy(path).map(|bytes| ReferencedFile {
+            hex: hex::encode(bytes),
+            is_edited: false,
+            ..file.clone()
+        });
+        let mut candidates = installed.get(path).cloned().into_iter().chain(saved);
+        if let Some(unedited) = candidates.find(|copy| file.replaces.last() == Some(&content_digest(copy))) {
+            *file = unedited;
+        }
+    }
+    files
+}
+
 /// Compares the referenced files of a version with the local ones.
 pub(crate) fn compare_with_local(directories: &Directories, files: &ConfigFiles) -> FileComparison {
     let mut comparison = FileComparison::default();
@@ -168,10 +157,7 @@ pub(crate) fn write_missing_files(directories: &Directories, files: &ConfigFiles
         let file = &files.referenced[name];
         let Some(bytes) = decode_contents(file) else { continue };
         // The installation tries again, and reports the error.
-        let _ = replace_together(
-            &directories.config,
-            &[FileReplacement { name, bytes: Some(&bytes), mode: file.mode & 0o777 }],
-        );
+        let _ = replace_together(&directories.config, &[replacement_for(name, file, &bytes)]);
     }
 }
 
@@ -184,55 +170,11 @@ pub(crate) fn update_baseline(directories: &Directories, files: &ConfigFiles) ->
         let Some(local) = read_referenced_file(&directories.config, &path) else { continue };
         let is_installed = files.referenced.get(&path).is_some_and(|file| file.hex == local.hex);
         let earlier = old.get(&path).filter(|_| !is_installed).cloned();
-        new.insert(path, earlier.unwrap_or_else(|| content_digest(&local)));
+        let digest = earlier.unwrap_or_else(|| content_digest(&local));
+        if let Some(bytes) = decode_contents(&local).filter(|_| digest == content_digest(&local)) {
+            store.save_unedited_copy(&path, &bytes)?;
+        }
+        new.insert(path, digest);
     }
     if new == old { Ok(()) } else { store.set_baseline(&new) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_named_regular_files_are_found() {
-        let directory = tempfile::tempdir().unwrap();
-        let at = |path: &str| directory.path().join(path);
-        let root = directory.path().display();
-        for name in ["resource.d", "conf", "checks"] {
-            std::fs::create_dir(at(name)).unwrap();
-        }
-        for path in [
-            "resource.d/db",
-            "resource.d/old",
-            "resource.d/db.bak",
-            "checks/up",
-            "checks/real",
-            "switch.cfg",
-            "authkeys",
-        ] {
-            std::fs::write(at(path), "").unwrap();
-        }
-        std::fs::write(at("conf/web.balance"), format!("check={root}/checks/real\n")).unwrap();
-        std::os::unix::fs::symlink("/bin/true", at("resource.d/mail")).unwrap();
-
-        let ha_cf = Some(format!("stonith apc {root}/switch.cfg\nalert {root}/authkeys\n"));
-        let haresources = Some(format!("# a old\na db::x mail balance::web needs::{root}/checks/up\n"));
-        let found =
-            find_referenced_files(directory.path(), &ConfigFiles { ha_cf, haresources, ..ConfigFiles::default() });
-        assert_eq!(
-            Vec::from_iter(found),
-            ["checks/real", "checks/up", "conf/web.balance", "resource.d/db", "switch.cfg"]
-        );
-    }
-
-    /// Harm: a version writes outside the configuration directory, or replaces the keys.
-    #[test]
-    fn a_version_names_no_path_outside_the_directory() {
-        for path in
-            ["", "/etc/passwd", "../passwd", "a/../authkeys", "./authkeys", "authkeys", "authkeys/", ".x", "a\nb"]
-        {
-            assert!(!is_distributable(path), "{path:?}");
-        }
-        assert!(is_distributable("resource.d/db"));
-    }
 }

@@ -1,7 +1,7 @@
 //! The files of each version, in `versions` of the state directory. Only root can read them.
 //!
 //! `ID.json` holds one version, `installed` the id of the version that this node installed last, `replaced/` the files
-//! that installations have overwritten, and `baseline` the digests of the referenced files before any local edit.
+//! that installations have overwritten, `unedited/` the referenced files before any local edit, and `baseline` their digests.
 
 use crate::config::files::replace_atomically;
 use hearth_control::ConfigFiles;
@@ -77,10 +77,26 @@ impl VersionStore {
 
     /// Keeps a copy of a configuration file that is about to be overwritten.
     pub(crate) fn back_up_replaced(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        let path = self.0.join("replaced").join(name);
-        path.parent().map_or(Ok(()), create_private_dir)?;
-        replace_atomically(&path, bytes)
+        write_copy(&self.0.join("replaced").join(name), bytes)
     }
+
+    /// Returns a referenced file as it was before any local edit.
+    pub(crate) fn unedited_copy(&self, name: &str) -> Option<Vec<u8>> {
+        std::fs::read(self.0.join("unedited").join(name)).ok()
+    }
+
+    pub(crate) fn save_unedited_copy(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        if self.unedited_copy(name).as_deref() == Some(bytes) {
+            Ok(())
+        } else {
+            write_copy(&self.0.join("unedited").join(name), bytes)
+        }
+    }
+}
+
+fn write_copy(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    path.parent().map_or(Ok(()), create_private_dir)?;
+    replace_atomically(path, bytes)
 }
 
 #[cfg(test)]
@@ -116,6 +132,15 @@ mod tests {
         let files = store.installed_files().unwrap();
         assert_eq!(files.for_node("b").ha_cf.unwrap(), "node a b c\nserial /dev/ttyUSB0\n");
         assert_eq!(files.variant("c").unwrap().assumed.as_deref(), Some("node a b c\nserial /dev/ttyS1\n"));
+    }
+
+    #[test]
+    fn a_stored_version_with_owners_and_resource_variants_is_readable() {
+        let store =
+            VersionStore::new(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/history-4")));
+        let files = store.installed_files().unwrap();
+        assert_eq!(files.for_node("b").crm.unwrap(), "# b\n");
+        assert_eq!(files.referenced["resource.d/web"].owner, Some(("root".into(), "adm".into())));
     }
 
     #[test]

@@ -4,24 +4,24 @@ use hearth_config::HaCfChange;
 use hearth_control::{ConfigFiles, HaCfVariant};
 
 /// The files that the nodes of a cluster have now, as far as they are known.
-pub struct ClusterFiles {
+pub(crate) struct ClusterFiles {
     /// The files that each online node is running.
-    pub running: Vec<(String, ConfigFiles)>,
+    pub(crate) running: Vec<(String, ConfigFiles)>,
     /// The nodes that cannot be asked.
-    pub offline: Vec<String>,
+    pub(crate) offline: Vec<String>,
     /// The latest version, which has the last known ha.cf of the offline nodes.
-    pub latest: Option<ConfigFiles>,
+    pub(crate) latest: Option<ConfigFiles>,
 }
 
 impl ClusterFiles {
     /// Returns the files that `node` is running, or `None` if it is offline.
-    pub fn running_on(&self, node: &str) -> Option<&ConfigFiles> {
+    pub(crate) fn running_on(&self, node: &str) -> Option<&ConfigFiles> {
         self.running.iter().find(|(name, _)| name == node).map(|(_, files)| files)
     }
 
     /// Returns the files of the online node `author` with an ha.cf for every node. A node that has a confirmed ha.cf in
     /// `files` keeps it. The other nodes get the difference between `files` and the running files of `author`.
-    pub fn distribute(&self, files: &ConfigFiles, author: &str) -> ConfigFiles {
+    pub(crate) fn distribute(&self, files: &ConfigFiles, author: &str) -> ConfigFiles {
         let new = files.ha_cf.as_deref().unwrap_or_default();
         let old = self.running_on(author).and_then(|files| files.ha_cf.as_deref()).unwrap_or(new);
         let change = HaCfChange { old, new };

@@ -1,7 +1,9 @@
 //! Replaces one file, or several together, so that a crash or a full disk leaves either all old contents or all new ones.
 //!
-//! New contents are first staged under hidden names. A journal then lists the files, and the next reader completes the renames if
-//! the writer could not. The journal is a stored format: one line for each file, `replace NAME` or `remove NAME`.
+//! The old and the new contents are first staged under hidden names. A journal then lists the files, and the next reader completes
+//! the renames if the writer could not. If a rename fails, the journal gets another name, and its changes are undone.
+//!
+//! The journal is a stored format: a line `replace NAME` or `remove NAME` for each file, and `created NAME` for one that is new.
 
 use super::with_path;
 use std::fs::{File, Permissions};
@@ -11,6 +13,10 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 const JOURNAL_FILE: &str = ".hearth-install";
+const UNDO_JOURNAL_FILE: &str = ".hearth-undo";
+/// The suffixes of the staged copies.
+const NEW: &str = "new";
+const OLD: &str = "old";
 /// The mode of a new file, unless the caller chooses another.
 const PRIVATE_MODE: u32 = 0o600;
 
@@ -25,12 +31,14 @@ pub(crate) struct FileReplacement<'a> {
     pub(crate) bytes: Option<&'a [u8]>,
     /// The mode that the file gets if it does not exist yet.
     pub(crate) mode: u32,
+    /// The user and the group that the file gets if it does not exist yet, in place of those of this process.
+    pub(crate) owner: Option<(u32, u32)>,
 }
 
-/// Returns the file that a path leads to, and the hidden file beside it that holds its next contents.
-fn target_and_staged(path: &Path) -> io::Result<(PathBuf, PathBuf)> {
+/// Returns the file that a path leads to, and the hidden file beside it that holds its [`NEW`] or [`OLD`] contents.
+fn target_and_staged(path: &Path, side: &str) -> io::Result<(PathBuf, PathBuf)> {
     let target = if path.symlink_metadata().is_ok() { path.canonicalize()? } else { path.to_owned() };
-    let staged = target.with_file_name(format!(".{}.hearth-new", target.file_name().unwrap_or_default().display()));
+    let staged = target.with_file_name(format!(".{}.hearth-{side}", target.file_name().unwrap_or_default().display()));
     Ok((target, staged))
 }
 
@@ -38,30 +46,36 @@ fn sync_directory_of(path: &Path) -> io::Result<()> {
     File::open(path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// Writes the next contents of a file to its staged copy, with the file's current owner and mode.
-fn stage_contents(path: &Path, bytes: &[u8], mode_if_new: u32) -> io::Result<()> {
-    let (target, staged) = target_and_staged(path)?;
+/// Writes a staged copy of a file, with the file's current owner and mode.
+fn stage_contents(
+    path: &Path,
+    side: &str,
+    bytes: &[u8],
+    mode_if_new: u32,
+    owner_if_new: Option<(u32, u32)>,
+) -> io::Result<()> {
+    let (target, staged) = target_and_staged(path, side)?;
     let old = target.exists().then(|| std::fs::metadata(&target)).transpose()?;
 
     // Permissions are checked when a file is opened, so the copy must never have been readable by others.
     let _ = std::fs::remove_file(&staged);
     let mut file = File::options().write(true).create_new(true).mode(PRIVATE_MODE).open(&staged)?;
     file.set_permissions(old.as_ref().map_or(Permissions::from_mode(mode_if_new), |old| old.permissions()))?;
-    if let Some(old) = old {
-        std::os::unix::fs::fchown(&file, Some(old.uid()), Some(old.gid()))?;
+    if let Some((uid, gid)) = old.map(|old| (old.uid(), old.gid())).or(owner_if_new) {
+        std::os::unix::fs::fchown(&file, Some(uid), Some(gid))?;
     }
 
     file.write_all(bytes)?;
     file.sync_all()
 }
 
-fn discard_staged(path: &Path) {
+fn discard_staged(path: &Path, side: &str) {
     // A leftover copy is hidden, and the next attempt removes it.
-    let _ = target_and_staged(path).and_then(|(_, staged)| std::fs::remove_file(staged));
+    let _ = target_and_staged(path, side).and_then(|(_, staged)| std::fs::remove_file(staged));
 }
 
-fn rename_staged(path: &Path) -> io::Result<()> {
-    let (target, staged) = target_and_staged(path)?;
+fn rename_staged(path: &Path, side: &str) -> io::Result<()> {
+    let (target, staged) = target_and_staged(path, side)?;
     std::fs::rename(staged, &target)?;
     sync_directory_of(&target)
 }
@@ -72,65 +86,100 @@ fn rename_staged(path: &Path) -> io::Result<()> {
 /// # Errors
 /// Fails on an I/O error. The old file is then unchanged, and the message includes its path.
 pub fn replace_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let result = stage_contents(path, bytes, PRIVATE_MODE).and_then(|()| rename_staged(path));
-    result.inspect_err(|_| discard_staged(path)).map_err(|error| with_path(path, &error))
+    let result = stage_contents(path, NEW, bytes, PRIVATE_MODE, None).and_then(|()| rename_staged(path, NEW));
+    result.inspect_err(|_| discard_staged(path, NEW)).map_err(|error| with_path(path, &error))
+}
+
+impl FileReplacement<'_> {
+    /// Stages both sides of the change, and returns its lines for the journal.
+    fn stage(&self, path: &Path) -> io::Result<String> {
+        let FileReplacement { name, bytes, mode, owner } = *self;
+        let mut lines = format!("{} {name}\n", if bytes.is_some() { "replace" } else { "remove" });
+        match std::fs::read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => lines += &format!("created {name}\n"),
+            old => stage_contents(path, OLD, &old?, PRIVATE_MODE, None)?,
+        }
+        if let Some((bytes, subdirectory)) = bytes.zip(path.parent()) {
+            std::fs::DirBuilder::new().recursive(true).mode(0o755).create(subdirectory)?;
+            stage_contents(path, NEW, bytes, mode, owner)?;
+        }
+        sync_directory_of(&target_and_staged(path, NEW)?.1).map(|()| lines)
+    }
 }
 
 /// Carries out all replacements in a directory, or none.
 pub(crate) fn replace_together(directory: &Path, replacements: &[FileReplacement<'_>]) -> io::Result<()> {
-    let prepare = || {
-        let mut journal = String::new();
-        for FileReplacement { name, bytes, mode } in replacements {
-            let path = directory.join(name);
-            if let Some(bytes) = bytes {
-                let subdirectory = path.parent().unwrap_or(directory);
-                let created = std::fs::DirBuilder::new().recursive(true).mode(0o755).create(subdirectory);
-                let staged = created
-                    .and_then(|()| stage_contents(&path, bytes, *mode))
-                    .and_then(|()| sync_directory_of(&target_and_staged(&path)?.1));
-                staged.map_err(|error| with_path(&path, &error))?;
-            }
-            journal += &format!("{} {name}\n", if bytes.is_some() { "replace" } else { "remove" });
-        }
-        replace_atomically(&directory.join(JOURNAL_FILE), journal.as_bytes())
-    };
-
     if replacements.is_empty() {
         return Ok(());
     }
 
     let _writing = JOURNAL_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
-    prepare().inspect_err(|_| {
-        replacements.iter().for_each(|replacement| discard_staged(&directory.join(replacement.name)))
-    })?;
-    complete_replacement(directory)
+    let files = || replacements.iter().map(|replacement| (replacement, directory.join(replacement.name)));
+    let journal = files().map(|(replacement, path)| replacement.stage(&path).map_err(|error| with_path(&path, &error)));
+    let journal = journal.collect::<io::Result<String>>();
+    let written = journal.and_then(|journal| replace_atomically(&directory.join(JOURNAL_FILE), journal.as_bytes()));
+    written.inspect_err(|_| files().for_each(|(_, path)| discard_both(&path)))?;
+    complete_or_undo(directory)?
 }
 
-/// Completes the replacements that the journal of a directory lists, if there is one.
+/// Completes or undoes the replacements that the journal of a directory lists, if there is one.
 pub(crate) fn complete_replacement(directory: &Path) -> io::Result<()> {
+    let _writing = JOURNAL_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    complete_or_undo(directory).map(drop)
+}
+
+/// Leaves the files either all new or all old. The inner error is the reason why the replacements were undone.
+fn complete_or_undo(directory: &Path) -> io::Result<io::Result<()>> {
+    let result = run_journal(directory, JOURNAL_FILE, |action, path| match action {
+        "replace" => rename_staged(path, NEW),
+        "remove" => remove_durably(path),
+        _ => Ok(()),
+    });
+    if result.is_err() {
+        let undo = directory.join(UNDO_JOURNAL_FILE);
+        let renamed = std::fs::rename(directory.join(JOURNAL_FILE), &undo).and_then(|()| sync_directory_of(&undo));
+        renamed.map_err(|error| with_path(&undo, &error))?;
+    }
+
+    run_journal(directory, UNDO_JOURNAL_FILE, |action, path| match action {
+        "replace" if !target_and_staged(path, NEW)?.1.exists() => rename_staged(path, OLD),
+        "remove" if !path.exists() => rename_staged(path, OLD),
+        "created" => remove_durably(path),
+        _ => Ok(()),
+    })?;
+    Ok(result)
+}
+
+/// Calls `step` for each line of a journal, if that exists, and then removes the journal and the staged copies.
+fn run_journal(directory: &Path, name: &str, step: impl Fn(&str, &Path) -> io::Result<()>) -> io::Result<()> {
     // A step that is already complete fails with `NotFound`.
     let ignore_not_found = |path: &Path, result: io::Result<()>| match result {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(with_path(path, &error)),
         _ => Ok(()),
     };
 
-    let journal = directory.join(JOURNAL_FILE);
+    let journal = directory.join(name);
     if !journal.is_file() {
         return Ok(());
     }
 
-    for line in super::read_text(&journal)?.unwrap_or_default().lines() {
-        let is_inside =
-            |name: &str| Path::new(name).components().all(|component| matches!(component, Component::Normal(_)));
-        let Some((action, name)) = line.split_once(' ').filter(|(_, name)| is_inside(name)) else { continue };
-        let path = directory.join(name);
-        match action {
-            "replace" => ignore_not_found(&path, rename_staged(&path))?,
-            "remove" => ignore_not_found(&path, std::fs::remove_file(&path).and_then(|()| sync_directory_of(&path)))?,
-            _ => {}
-        }
-    }
-    ignore_not_found(&journal, std::fs::remove_file(&journal).and_then(|()| sync_directory_of(&journal)))
+    let text = super::read_text(&journal)?.unwrap_or_default();
+    let is_inside =
+        |name: &str| Path::new(name).components().all(|component| matches!(component, Component::Normal(_)));
+    let steps = text.lines().filter_map(|line| line.split_once(' ')).filter(|(_, name)| is_inside(name));
+    let steps = steps.map(|(action, name)| (action, directory.join(name)));
+    steps.clone().try_for_each(|(action, path)| ignore_not_found(&path, step(action, &path)))?;
+    ignore_not_found(&journal, remove_durably(&journal))?;
+    steps.for_each(|(_, path)| discard_both(&path));
+    Ok(())
+}
+
+fn discard_both(path: &Path) {
+    [NEW, OLD].into_iter().for_each(|side| discard_staged(path, side));
+}
+
+fn remove_durably(path: &Path) -> io::Result<()> {
+    std::fs::remove_file(path).and_then(|()| sync_directory_of(path))
 }
 
 #[cfg(test)]
@@ -167,11 +216,34 @@ mod tests {
         assert_eq!(contents(directory.path()), ["ha.cf=new", "haresources=new"]);
     }
 
+    /// Harm: one file cannot be replaced, and the daemon never starts again.
+    #[test]
+    fn a_stored_journal_that_cannot_be_completed_is_undone() {
+        for journal in [".hearth-install", ".hearth-undo"] {
+            let directory = directory_with(&[
+                (journal, "replace db\ncreated db\nreplace ha.cf\nremove resources.crm\nreplace haresources\n"),
+                ("db", "new"),
+                ("ha.cf", "new"),
+                (".ha.cf.hearth-old", "old"),
+                (".resources.crm.hearth-old", "old"),
+                (".haresources.hearth-new", "new"),
+            ]);
+            std::fs::create_dir(directory.path().join("haresources")).unwrap();
+            complete_replacement(directory.path()).unwrap();
+            assert_eq!(contents(directory.path()), ["ha.cf=old", "haresources=", "resources.crm=old"]);
+        }
+    }
+
     #[test]
     fn no_file_changes_if_one_cannot_be_written() {
         let directory = directory_with(&[("ha.cf", "old"), ("ha.cf.new", "draft")]);
         std::fs::create_dir(directory.path().join(".haresources.hearth-new")).unwrap();
-        let both = ["ha.cf", "haresources"].map(|name| FileReplacement { name, bytes: Some(b"new"), mode: 0o644 });
+        let both = ["ha.cf", "haresources"].map(|name| FileReplacement {
+            name,
+            bytes: Some(b"new"),
+            mode: 0o644,
+            owner: None,
+        });
         assert!(replace_together(directory.path(), &both).unwrap_err().to_string().contains("haresources"));
         assert_eq!(contents(directory.path()), [".haresources.hearth-new=", "ha.cf.new=draft", "ha.cf=old"]);
     }

@@ -60,7 +60,7 @@ fn assert_demotion_is_first(stop: impl Fn(&mut Simulator, usize)) {
 fn load_crm(world: &mut Simulator, node: usize, text: String) {
     let before = hearth_config::crm_digest(&world.site.layout.crm[0].text);
     world.site.layout.add_crm(&text);
-    world.request(node, Request::Rewrite { before, text, previous: None });
+    world.request(node, Request::Rewrite { before, text, previous: None, force: false });
 }
 
 /// Harm: the primary acknowledges writes after its replicas have stopped, and another node is promoted at the next start.

@@ -31,7 +31,9 @@ fn cluster_after_change(seed: u64, command: ChangeCommand, text: &str) -> Simula
     let (before, previous) = (hearth_config::crm_digest(WORKING_CRM), Some(WORKING_CRM.to_owned()));
     match command {
         ChangeCommand::Apply => world.act(&Act::Feature(1, FeatureAct::Apply(variant))),
-        ChangeCommand::Configure => _ = world.request(1, Request::Rewrite { before, text: text.to_owned(), previous }),
+        ChangeCommand::Configure => {
+            _ = world.request(1, Request::Rewrite { before, text: text.to_owned(), previous, force: false })
+        }
     }
     world
 }
@@ -92,7 +94,7 @@ fn a_harmful_change_is_reverted_whichever_node_fails_meanwhile() {
 /// Harm: a start that fails only at its timeout, such as that of a mistyped check, is retried on one node after the
 /// other, and the service stays down because the group is always starting somewhere.
 #[test]
-fn a_slowly_failing_change_is_reverted_after_one_attempt_on_each_node() {
+fn a_slowly_failing_change_is_reverted_after_one_attempt() {
     for failure_timeout in [None, Some(ms(3000))] {
         let mut mistyped = script("wbe");
         mistyped.timeouts.start = ms(20_000);
@@ -107,7 +109,7 @@ fn a_slowly_failing_change_is_reverted_after_one_attempt_on_each_node() {
             world.act(&Act::Agent { node, resource: "wbe".into(), fault: Some(AgentFault::HangStart) });
         }
         world.act(&Act::Feature(1, FeatureAct::Apply(1)));
-        world.run(ms(50_000));
+        world.run(ms(25_000));
 
         assert_served(&world, &format!("failure_timeout {failure_timeout:?}"));
         assert!(was_reverted(&world.site));
@@ -145,7 +147,7 @@ fn an_edited_address_is_released() {
         world.run(ms(3000));
 
         let before = hearth_config::crm_digest(&good);
-        world.request(1, Request::Rewrite { before, text: bad, previous: Some(good) });
+        world.request(1, Request::Rewrite { before, text: bad, previous: Some(good), force: false });
         world.run(ms(5000));
 
         let status = world.site.status(0).unwrap();
@@ -168,10 +170,10 @@ fn a_slow_restart_with_new_parameters_is_awaited_on_every_node() {
             world.act(&Act::Agent { node, resource: "web".into(), fault: Some(AgentFault::HangStart) })
         });
         let before = hearth_config::crm_digest(&good);
-        world.request(1, Request::Rewrite { before, text: bad, previous: Some(good) });
+        world.request(1, Request::Rewrite { before, text: bad, previous: Some(good), force: false });
 
-        // Each node waits for the start timeout of 60 s.
-        world.run(ms(190_000));
+        // The start timeout is 60 s.
+        world.run(ms(70_000));
         assert!(was_reverted(&world.site), "{}", timeline::format_events(&world.site, Timestamp::ZERO, false));
     }
 }

@@ -1,29 +1,17 @@
-//! Records once why each group has stopped running. Alerts, the outage history, metrics and the web page read that record.
-//!
-//! An incident begins with the log entry that interrupts the group, and ends when the group is running again. Every node applies
-//! the same entries, so the nodes agree without comparing times.
+//! Determines why a group has been interrupted.
 
 use crate::cluster::Cluster;
+use crate::effects::incidents::Incidents;
 use hearth_cib::{ClusterState, Entry, MemberState, Report, ReportKind};
 use hearth_control::{Incident, IncidentKind};
 use hearth_model::graph::NodeCheck;
 use hearth_scheduler::reason::render_reason;
 use hearth_types::output::summarize_failure;
 use hearth_types::{AssignmentId, GroupId, GroupSpec, NodeName, OpAction, ResourceId};
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The last assignment of each group.
 type Owners = BTreeMap<GroupId, (NodeName, AssignmentId)>;
-
-/// The latest incident of each group.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Incidents {
-    latest: BTreeMap<GroupId, Incident>,
-    /// The groups whose incident the entries of the current input may have ended.
-    #[serde(skip)]
-    changed_groups: BTreeSet<GroupId>,
-}
 
 /// The fact that shows that a group has been interrupted.
 #[derive(Clone, Copy)]
@@ -53,125 +41,84 @@ impl<'a> Interruption<'a> {
     }
 }
 
-impl Incidents {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.latest.is_empty()
-    }
-
-    pub(crate) fn latest(&self, group: &GroupId) -> Option<&Incident> {
-        self.latest.get(group)
-    }
-
-    /// Returns the incident of a group, unless it has ended.
-    pub(crate) fn ongoing(&self, group: &GroupId) -> Option<&Incident> {
-        self.latest(group).filter(|incident| incident.ended_at.is_none())
-    }
-
-    /// Records the interruptions that an applied entry shows. `owners` must not include that entry yet.
-    pub(crate) fn record_entry(&mut self, cluster: &Cluster, owners: &Owners, entry: &Entry) {
-        let Some(state) = cluster.cluster_state() else { return };
-        let owner = |group| owners.get(group).map(|(node, _)| node);
-        match entry {
-            Entry::Batch(entries) => entries.iter().for_each(|entry| self.record_entry(cluster, owners, entry)),
-            Entry::Assign { group, node, .. } if owner(group) == Some(node) => {}
-            Entry::Unassign { group, reason }
-            | Entry::Assign { group, reason, .. }
-            | Entry::Migrate { group, reason, .. }
-            | Entry::Limit { group, reason, first_excluded: Some(_) } => {
-                owner(group)
-                    .into_iter()
-                    .for_each(|node| self.record(cluster, group, node, Interruption::Decision(reason)));
-            }
-            Entry::Lost { node, .. } | Entry::Forced { node, .. } => {
-                for (group, _) in owners.iter().filter(|(_, (owner, _))| owner == node) {
-                    self.record(cluster, group, node, Interruption::NodeLoss);
-                }
-            }
-            Entry::Report(Report { node, resource, kind, .. }) => {
-                let Some((group, _)) = state.model.resource(resource) else { return };
-                self.changed_groups.insert(group.id.clone());
-                if let Some(interruption) =
-                    Interruption::from_report(resource, kind).filter(|_| owner(&group.id) == Some(node))
-                {
-                    self.record(cluster, &group.id, node, interruption);
-                }
-            }
-            Entry::Configure { .. } | Entry::Override { .. } | Entry::Admit { .. } | Entry::Renew { .. } => {
-                self.recheck_all()
-            }
-            _ => {}
+/// Records the interruptions that an applied entry shows. `owners` must not include that entry yet.
+pub(crate) fn record_interruptions(incidents: &mut Incidents, cluster: &Cluster, owners: &Owners, entry: &Entry) {
+    let Some(state) = cluster.cluster_state() else { return };
+    let owner = |group| owners.get(group).map(|(node, _)| node);
+    match entry {
+        Entry::Batch(entries) => {
+            entries.iter().for_each(|entry| record_interruptions(incidents, cluster, owners, entry))
         }
-        self.changed_groups.extend(entry.planned_group().cloned());
-    }
-
-    fn record(&mut self, cluster: &Cluster, group: &GroupId, node: &NodeName, interruption: Interruption<'_>) {
-        if let Some(incident) = self.explain(cluster, group, node, interruption) {
-            self.latest.insert(group.clone(), incident);
+        Entry::Assign { group, node, .. } if owner(group) == Some(node) => {}
+        Entry::Unassign { group, reason }
+        | Entry::Assign { group, reason, .. }
+        | Entry::Migrate { group, reason, .. }
+        | Entry::Limit { group, reason, first_excluded: Some(_) } => {
+            owner(group)
+                .into_iter()
+                .for_each(|node| record(incidents, cluster, group, node, Interruption::Decision(reason)));
         }
-    }
-
-    /// Makes the next [`Incidents::end_incidents`] examine every group.
-    pub(crate) fn recheck_all(&mut self) {
-        self.changed_groups.extend(self.latest.keys().cloned());
-    }
-
-    /// Ends the incidents of the groups that are running again. Call this after all entries that `state` contains.
-    pub(crate) fn end_incidents(&mut self, state: &ClusterState) {
-        for id in std::mem::take(&mut self.changed_groups) {
-            match state.model.group(&id).zip(self.latest.get_mut(&id)) {
-                Some((group, incident)) if is_running(state, group) => {
-                    _ = incident.ended_at.get_or_insert(state.applied.0)
-                }
-                Some(_) => {}
-                None => _ = self.latest.remove(&id),
+        Entry::Lost { node, .. } | Entry::Forced { node, .. } => {
+            for (group, _) in owners.iter().filter(|(_, (owner, _))| owner == node) {
+                record(incidents, cluster, group, node, Interruption::NodeLoss);
             }
         }
-    }
-
-    /// Returns the incident of a group as it is after an interruption on `node`. The first fault remains its cause.
-    pub(crate) fn explain(
-        &self,
-        cluster: &Cluster,
-        group: &GroupId,
-        node: &NodeName,
-        interruption: Interruption<'_>,
-    ) -> Option<Incident> {
-        let state = cluster.cluster_state()?;
-        let (mut kind, cause) = diagnose(cluster, state, state.model.group(group)?, node, interruption);
-        // Constraints pass a fault on to other groups.
-        let has_fault = |other: &Incident| {
-            other.kind == IncidentKind::Fault && other.ended_at.is_none() && other.node == node.as_str()
-        };
-        if kind < IncidentKind::Planned && !cluster.rules().is_empty() && self.latest.values().any(has_fault) {
-            kind = IncidentKind::Fault;
+        Entry::Report(Report { node, resource, kind, .. }) => {
+            let Some((group, _)) = state.model.resource(resource) else { return };
+            incidents.recheck(&group.id);
+            if let Some(interruption) =
+                Interruption::from_report(resource, kind).filter(|_| owner(&group.id) == Some(node))
+            {
+                record(incidents, cluster, &group.id, node, interruption);
+            }
         }
+        Entry::Configure { .. } | Entry::Override { .. } | Entry::Admit { .. } | Entry::Renew { .. } => {
+            incidents.recheck_all()
+        }
+        _ => {}
+    }
+    entry.planned_group().into_iter().for_each(|group| incidents.recheck(group));
+}
 
-        let is_recovery_failure = matches!(interruption, Interruption::Failure(_, OpAction::Start | OpAction::Stop, _));
-        Some(match self.ongoing(group) {
-            // A failed start or stop can turn a restart of one second into an outage of hours.
-            Some(earlier) if is_recovery_failure && !earlier.has_failed_recovery => Incident {
-                kind,
-                cause: format!("{}, and then {cause}", earlier.cause),
-                has_failed_recovery: true,
-                ..earlier.clone()
-            },
-            Some(earlier) if earlier.kind >= kind => earlier.clone(),
-            _ => Incident {
-                node: node.to_string(),
-                kind,
-                cause,
-                has_failed_recovery: is_recovery_failure,
-                ended_at: None,
-            },
-        })
+fn record(
+    incidents: &mut Incidents,
+    cluster: &Cluster,
+    group: &GroupId,
+    node: &NodeName,
+    interruption: Interruption<'_>,
+) {
+    if let Some(incident) = explain_interruption(incidents, cluster, group, node, interruption) {
+        incidents.insert(group, incident);
     }
 }
 
-fn is_running(state: &ClusterState, group: &GroupSpec) -> bool {
-    let owner = state.assignments.get(&group.id).map(|assignment| &assignment.node);
-    owner.filter(|node| state.is_admitted(node)).is_some_and(|node| {
-        let mut members = state.overrides.enabled_members(group).iter().rev();
-        members.all(|member| state.is_started(&member.id, node) && state.assignment_for(&member.id, node).is_some())
+/// Returns the incident of a group as it is after an interruption on `node`. The first fault remains its cause.
+pub(crate) fn explain_interruption(
+    incidents: &Incidents,
+    cluster: &Cluster,
+    group: &GroupId,
+    node: &NodeName,
+    interruption: Interruption<'_>,
+) -> Option<Incident> {
+    let state = cluster.cluster_state()?;
+    let (mut kind, cause) = diagnose(cluster, state, state.model.group(group)?, node, interruption);
+    // Constraints pass a fault on to other groups.
+    let has_fault = |other: &Incident| other.kind == IncidentKind::Fault && other.node == node.as_str();
+    if kind < IncidentKind::Planned && !cluster.rules().is_empty() && incidents.all_ongoing().any(has_fault) {
+        kind = IncidentKind::Fault;
+    }
+
+    let is_recovery_failure = matches!(interruption, Interruption::Failure(_, OpAction::Start | OpAction::Stop, _));
+    Some(match incidents.ongoing(group) {
+        // A failed start or stop can turn a restart of one second into an outage of hours.
+        Some(earlier) if is_recovery_failure && !earlier.has_failed_recovery => Incident {
+            kind,
+            cause: format!("{}, and then {cause}", earlier.cause),
+            has_failed_recovery: true,
+            ..earlier.clone()
+        },
+        Some(earlier) if earlier.kind >= kind => earlier.clone(),
+        _ => Incident { node: node.to_string(), kind, cause, has_failed_recovery: is_recovery_failure, ended_at: None },
     })
 }
 

@@ -1,10 +1,7 @@
-//! `hearth node add` and `hearth node remove`: one command on one node makes the same change to `ha.cf` on all nodes.
-//!
-//! A node that is being removed first shuts down cleanly. Every listed node then checks that it could change and reload
-//! its file, and the change is made only if all of them can. This does not change the cluster state, which follows once
-//! all files agree. A node that dies in between restarts with the list in its own file, and repeating the command
-//! completes the change.
+//! The controller's part of `hearth node add` and `hearth node remove`: it validates the change, and shuts down a node that is
+//! being removed. The files are changed afterwards, and the cluster state follows once all of them agree.
 
+use crate::admin::old_protocol::node_list::wait_for_cluster_state;
 use crate::agreement::message::{NodeListRequest, NodeListResult, PeerMessage};
 use crate::agreement::{Agreement, RETRY_INTERVAL};
 use crate::cluster::Cluster;
@@ -12,15 +9,12 @@ use crate::effects::{Effects, refused};
 use crate::{Output, Severity};
 use hearth_cib::{ClusterState, MemberState};
 use hearth_config::{HeartbeatPath, NodeListChange};
-use hearth_control::Reply;
+use hearth_control::{Reply, Request};
 use hearth_types::{Incarnation, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
-
-/// The time that nodes may take to check their files. Names in the files may have to be resolved over the network.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time that a node that is being removed may take to stop its resources: as long as operations may take, plus a
 /// margin.
@@ -32,7 +26,7 @@ const MIN_PROTOCOL_VERSION: u8 = 4;
 
 /// The phase of a `hearth node add` or `hearth node remove` command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum NodeChangePhase {
+pub(crate) enum NodeChangePhase {
     /// The node that is being removed stops its resources.
     Leaving,
     /// Every node checks that it could make the change.
@@ -47,39 +41,42 @@ enum NodeChangePhase {
 
 /// A `hearth node add` or `hearth node remove` command that an operator gave on this node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct NodeListCommand {
+pub(crate) struct NodeListCommand {
     token: u64,
     #[serde(rename = "by")]
     requester: String,
     #[serde(rename = "since")]
-    started_at: Timestamp,
-    change: NodeListChange,
-    phase: NodeChangePhase,
-    phase_since: Timestamp,
+    pub started_at: Timestamp,
+    pub change: NodeListChange,
+    pub phase: NodeChangePhase,
+    pub phase_since: Timestamp,
     #[serde(rename = "said")]
-    responses: BTreeMap<NodeName, NodeListResult>,
+    pub responses: BTreeMap<NodeName, NodeListResult>,
     #[serde(rename = "asked_at")]
-    sent_at: Timestamp,
+    pub sent_at: Timestamp,
     /// The incarnation of the node being removed that has shut down.
     #[serde(rename = "left")]
     departed_incarnation: Option<Incarnation>,
+    /// True if the driver changes the files, by committing a version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    only_prepares: bool,
 }
 
 /// The state of node list changes on this node, both as coordinator and as participant.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct NodeListChanges {
     #[serde(rename = "order")]
-    command: Option<NodeListCommand>,
+    pub command: Option<NodeListCommand>,
     #[serde(rename = "number")]
-    command_number: u64,
+    pub command_number: u64,
     /// The newest request for the local files: its sender, the request, the driver's task id, and the result.
     #[serde(rename = "asked")]
-    request: Option<(NodeName, NodeListRequest, u64, Option<NodeListResult>)>,
+    pub request: Option<(NodeName, NodeListRequest, u64, Option<NodeListResult>)>,
     #[serde(rename = "tasks")]
-    last_task_id: u64,
+    pub last_task_id: u64,
     /// The tasks to pass to the driver: the id, the change, and whether to commit it.
     #[serde(rename = "wanted")]
-    pending_tasks: Vec<(u64, NodeListChange, bool)>,
+    pub pending_tasks: Vec<(u64, NodeListChange, bool)>,
 }
 
 impl NodeListChanges {
@@ -112,54 +109,10 @@ pub(crate) fn reply_if_already_listed(cluster: &Cluster, change: &NodeListChange
     Some(Reply::Done { text, took_ms: 0, notes: Vec::new() })
 }
 
-/// Evaluates the nodes' responses. Returns a reply if the command has failed, and advances to the next phase when all
-/// nodes have responded.
-fn evaluate_responses(now: Timestamp, command: &mut NodeListCommand, nodes: &[NodeName]) -> Option<Reply> {
-    let retry_hint = "fix that, then run the same command again: nodes that already have the change are not affected";
-    let failed = command.responses.iter().find_map(|(name, response)| Some((name, response.as_ref().err()?)));
-    let commit = command.phase == NodeChangePhase::Committing;
-    if let Some((name, error)) = failed {
-        return Some(match commit {
-            false => refused(format!("{name}: {error}"), Some("nothing was changed"), false),
-            true => {
-                let reason = format!("{name} still has the old node list, others may have the new one: {error}");
-                Reply::Failed { reason, help: Some(retry_hint.to_owned()) }
-            }
-        });
-    }
-
-    let silent: Vec<&str> =
-        nodes.iter().filter(|name| !command.responses.contains_key(*name)).map(NodeName::as_str).collect();
-    if !silent.is_empty() {
-        let reason = format!("{} did not answer within {} s", silent.join(", "), RESPONSE_TIMEOUT.as_secs());
-        return (now.since(command.phase_since) >= RESPONSE_TIMEOUT).then(|| match commit {
-            false => refused(reason, Some("nothing was changed; see `hearth status`"), false),
-            true => Reply::Failed { reason, help: Some(retry_hint.to_owned()) },
-        });
-    }
-
-    let mut digests = command.responses.iter();
-    let first = digests.next()?;
-    if let Some((other, _)) = digests.find(|(_, response)| *response != first.1) {
-        let reason = format!("ha.cf of {} and of {other} would differ", first.0);
-        return Some(refused(
-            reason,
-            Some("`hearth status` shows what must match; correct that, then try again"),
-            false,
-        ));
-    }
-
-    command.responses.clear();
-    command.sent_at = Timestamp::ZERO;
-    command.phase_since = now;
-    command.phase = if commit { NodeChangePhase::Agreeing } else { NodeChangePhase::Committing };
-    None
-}
-
-fn wait_for_cluster_state(cluster: &Cluster, now: Timestamp, command: &NodeListCommand) -> Option<Reply> {
-    let took_ms = now.since(command.started_at).as_millis() as u64;
-    let names: Vec<&str> = cluster.config().cluster.nodes.iter().map(NodeName::as_str).collect();
-    match &command.change {
+/// Returns the reply to a completed change, after which ha.cf lists `nodes`.
+pub fn node_change_reply(change: &NodeListChange, nodes: &[NodeName], took_ms: u64) -> Reply {
+    let names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
+    match change {
         NodeListChange::Add { node, .. } => {
             let others: Vec<&str> = names.into_iter().filter(|name| *name != node.as_str()).collect();
             let text = format!("{node} has been added to ha.cf on {}.", others.join(", "));
@@ -169,17 +122,11 @@ fn wait_for_cluster_state(cluster: &Cluster, now: Timestamp, command: &NodeListC
                 let both = others.join(" nor ");
                 notes.push(format!("until {node} has joined, neither {both} takes over if the other one fails"));
             }
-            Some(Reply::Done { text, took_ms, notes })
+            Reply::Done { text, took_ms, notes }
         }
         NodeListChange::Remove { node, .. } => {
-            let state = cluster.cluster_state()?;
-            if !state.node_order.contains(node) {
-                let text = format!("{node} has been removed; the remaining nodes are {}.", names.join(", "));
-                return Some(Reply::Done { text, took_ms, notes: Vec::new() });
-            }
-            let reason = format!("{node} is removed from ha.cf everywhere, but is still a member");
-            let help = Some("see the notes of `hearth status`".to_owned());
-            (now.since(command.phase_since) >= RESPONSE_TIMEOUT).then_some(Reply::Failed { reason, help })
+            let text = format!("{node} has been removed; the remaining nodes are {}.", names.join(", "));
+            Reply::Done { text, took_ms, notes: Vec::new() }
         }
     }
 }
@@ -238,18 +185,6 @@ fn wait_for_leave(
 }
 
 impl NodeListChanges {
-    /// Records a node's response for the command that is in progress on this node.
-    pub(crate) fn handle_response(&mut self, from: &NodeName, number: u64, commit: bool, response: NodeListResult) {
-        let current = self.command_number;
-        let Some(command) = self.command.as_mut().filter(|_| number == current) else { return };
-        if commit == (command.phase == NodeChangePhase::Committing)
-            && command.phase <= NodeChangePhase::Committing
-            && command.phase != NodeChangePhase::Leaving
-        {
-            command.responses.insert(from.clone(), response);
-        }
-    }
-
     /// Returns the time at which the command in progress needs to be evaluated again. Heartbeats also trigger an
     /// evaluation.
     pub(crate) fn next_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
@@ -262,7 +197,7 @@ impl NodeListChanges {
         &mut self,
         fx: &mut Effects,
         now: Timestamp,
-        token: u64,
+        (token, only_prepares): (u64, bool),
         change: NodeListChange,
         requester: &str,
     ) {
@@ -285,6 +220,7 @@ impl NodeListChanges {
             responses: BTreeMap::new(),
             sent_at: Timestamp::ZERO,
             departed_incarnation: None,
+            only_prepares,
         });
     }
 
@@ -351,76 +287,6 @@ impl NodeListChanges {
         })
     }
 
-    /// Handles a request from this or another node to check or change the local files. A repeated request receives the
-    /// same response.
-    pub(crate) fn handle_request(
-        &mut self,
-        cluster: &Cluster,
-        agreement: &mut Agreement,
-        from: &NodeName,
-        request: NodeListRequest,
-    ) {
-        let previous = self.request.as_ref().filter(|(sender, previous, _, _)| (sender, previous) == (from, &request));
-        if let Some(response) = previous.map(|(_, _, _, response)| response.clone()) {
-            if let Some(response) = response {
-                self.send_response(cluster, agreement, from, request, response);
-            }
-            return;
-        }
-
-        self.last_task_id += 1;
-        let (id, mut change, commit) = (self.last_task_id, request.change.clone(), request.commit);
-        if let NodeListChange::Remove { node, addresses } = &mut change {
-            // Keep the `ucast` lines for addresses that, as far as this node knows, belong to a remaining node.
-            let others = cluster.config().cluster.nodes.iter().filter(|name| *name != node);
-            let in_use: Vec<IpAddr> = others.flat_map(|name| cluster.addresses_of(name)).collect();
-            addresses.retain(|address| !in_use.contains(address));
-        }
-
-        self.request = Some((from.clone(), request, id, None));
-        self.pending_tasks.push((id, change, commit));
-    }
-
-    /// Handles the driver's result of checking or changing the files.
-    pub(crate) fn handle_task_result(
-        &mut self,
-        cluster: &Cluster,
-        agreement: &mut Agreement,
-        id: u64,
-        result: NodeListResult,
-    ) {
-        let Some((from, request, task, response)) = self.request.as_mut() else { return };
-        if *task != id {
-            return;
-        }
-        *response = Some(result.clone());
-        let (from, request) = (from.clone(), request.clone());
-        self.send_response(cluster, agreement, &from, request, result);
-    }
-
-    fn send_response(
-        &mut self,
-        cluster: &Cluster,
-        agreement: &mut Agreement,
-        from: &NodeName,
-        request: NodeListRequest,
-        response: NodeListResult,
-    ) {
-        if *from == *cluster.local() {
-            return self.handle_response(from, request.number, request.commit, response);
-        }
-        agreement.send_to(
-            cluster,
-            from,
-            &PeerMessage::ListResponse {
-                incarnation: request.incarnation,
-                number: request.number,
-                commit: request.commit,
-                result: response,
-            },
-        );
-    }
-
     /// Advances the command that is in progress on this node.
     pub(crate) fn advance_command(
         &mut self,
@@ -434,6 +300,9 @@ impl NodeListChanges {
                 let before = command.phase;
                 let reply = match command.phase {
                     NodeChangePhase::Leaving => wait_for_leave(agreement, cluster, now, &mut command),
+                    _ if command.only_prepares => {
+                        Some(Reply::NodesPrepared { json: serde_json::to_string(&command.change).unwrap_or_default() })
+                    }
                     NodeChangePhase::Validating | NodeChangePhase::Committing => {
                         self.query_all_nodes(cluster, agreement, now, &mut command)
                     }
@@ -456,50 +325,17 @@ impl NodeListChanges {
             commit,
         }));
     }
-
-    fn query_all_nodes(
-        &mut self,
-        cluster: &Cluster,
-        agreement: &mut Agreement,
-        now: Timestamp,
-        command: &mut NodeListCommand,
-    ) -> Option<Reply> {
-        let names = command.change.applied_to(&cluster.config().cluster.nodes);
-        let agreed = cluster.cluster_state().map(|state| state.node_order.clone()).unwrap_or_default();
-        let nodes: Vec<NodeName> = names.into_iter().filter(|name| agreed.contains(name)).collect();
-
-        let commit = command.phase == NodeChangePhase::Committing;
-        if let Some(reply) = evaluate_responses(now, command, &nodes) {
-            return Some(reply);
-        }
-        if commit != (command.phase == NodeChangePhase::Committing) {
-            // All nodes have responded, so the next phase begins at once.
-            return None;
-        }
-
-        if now.since(command.sent_at) < RETRY_INTERVAL && command.sent_at > Timestamp::ZERO {
-            return None;
-        }
-        command.sent_at = now;
-        let request = NodeListRequest {
-            incarnation: cluster.incarnation(),
-            number: self.command_number,
-            change: command.change.clone(),
-            commit,
-        };
-        for name in nodes.iter().filter(|name| !command.responses.contains_key(*name)) {
-            if *name == *cluster.local() {
-                self.handle_request(cluster, agreement, name, request.clone());
-            } else {
-                agreement.send_to(cluster, name, &PeerMessage::ListRequest(request.clone()));
-            }
-        }
-        None
-    }
 }
 
-/// Parses the arguments of `hearth node add`.
-pub(crate) fn parse_node_addition(node: &str, ucast: &[(String, String)]) -> Result<NodeListChange, Reply> {
+/// Parses the arguments of `hearth node add` or `hearth node remove`.
+pub(crate) fn parse_node_change(request: &Request) -> Result<NodeListChange, Reply> {
+    let (node, ucast) = match request {
+        Request::NodeAdd { node, ucast } => (node, ucast),
+        Request::NodeRemove { node } => {
+            return Ok(NodeListChange::Remove { node: NodeName::new(node), addresses: Vec::new() });
+        }
+        _ => return Err(refused("this request does not change the list of nodes".to_owned(), None, false)),
+    };
     let address = |(interface, address): &(String, String)| {
         let refusal = |_| refused(format!("`{address}` is not an IP address"), None, false);
         let parsed = address.parse::<IpAddr>().map_err(refusal)?;

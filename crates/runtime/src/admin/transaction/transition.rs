@@ -1,11 +1,8 @@
 //! Compares the old and the new ha.cf of each node, to find an intermediate step and settings that would no longer match.
 
-use super::change::parse_config_as;
 use super::cluster::ClusterClient;
-use crate::error::{CliError, Exit};
 use hearth_config::{Config, config_digests, differing_directives, mirrored_digest, transition_config};
-use hearth_control::ConfigFiles;
-use std::path::Path;
+use hearth_control::{ChangeError, ConfigFiles};
 
 /// An intermediate version, for heartbeat paths or timing that cannot change in one step.
 pub(super) struct Transition {
@@ -24,11 +21,7 @@ pub(super) struct NodeChange<'a> {
 }
 
 /// Parses the old and the new files of the online nodes, the local ones first. Omits files that this node cannot parse.
-pub(super) fn node_changes<'a>(
-    cluster: &'a ClusterClient<'_>,
-    directory: &Path,
-    old_and_new: [&ConfigFiles; 2],
-) -> Result<Vec<NodeChange<'a>>, CliError> {
+pub(super) fn node_changes<'a>(cluster: &'a ClusterClient<'_>, old_and_new: [&ConfigFiles; 2]) -> Vec<NodeChange<'a>> {
     let mut changes: Vec<NodeChange<'a>> = Vec::new();
     for node in cluster.online_nodes() {
         let [old, new] = old_and_new.map(|files| files.for_node(node));
@@ -39,15 +32,12 @@ pub(super) fn node_changes<'a>(
         }
 
         // Here, the name of this node may resolve to a loopback address, which is an error for any other node.
-        let parse = |files| match parse_config_as(node, directory, files)? {
-            None => parse_config_as(&cluster.history.local, directory, files),
-            config => Ok(config),
-        };
-        if let (Some(old), Some(new)) = (parse(&old)?, parse(&new)?) {
+        let parse = |files| cluster.parse_as(node, files).or_else(|| cluster.parse_as(&cluster.history.local, files));
+        if let (Some(old), Some(new)) = (parse(&old), parse(&new)) {
             changes.push(NodeChange { nodes: vec![node], texts, configs: [old, new] });
         }
     }
-    Ok(changes)
+    changes
 }
 
 /// Returns the intermediate version, or `None` if no node needs one. `before` are the old files.
@@ -69,7 +59,7 @@ pub(super) fn plan_transition(changes: &[NodeChange<'_>], before: &ConfigFiles) 
 }
 
 /// Refuses an edit of a node-specific line after which the nodes would disagree about the cluster's settings.
-pub(super) fn require_matching_settings(changes: &[NodeChange<'_>]) -> Result<(), CliError> {
+pub(super) fn require_matching_settings(changes: &[NodeChange<'_>]) -> Result<(), ChangeError> {
     let Some((first, others)) = changes.split_first() else { return Ok(()) };
     let matches = |other: &NodeChange<'_>, side: usize| {
         let (digest, local) = (config_digests(&other.configs[side]).0, &first.configs[side]);
@@ -83,7 +73,7 @@ pub(super) fn require_matching_settings(changes: &[NodeChange<'_>]) -> Result<()
         differing_directives(&first.texts[1], &other.texts[1]).join(", "),
         first.nodes[0]
     );
-    Err(CliError::new(Exit::Configuration, text).help(
+    Err(ChangeError::refused(text).help(
         "put a new heartbeat path on a line of its own, or edit ha.cf on each node and run `hearth reload` there",
     ))
 }

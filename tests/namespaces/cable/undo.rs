@@ -1,0 +1,111 @@
+//! After any command, the groups that were running still are, or the command has been undone (R-JOIN-7).
+
+use crate::apply::{SERVER_SCRIPT, assert_undisturbed, edit_config, read_config, run_hearth, start_with_server};
+use crate::testbed::{ADDRESS_LINE, ECHO_PORT, Testbed};
+use hearth_lab::{ConfigFiles, now};
+
+/// Starts a pair whose server takes `seconds` to fail with a bad argument.
+fn start_with_slow_failure(seconds: u32) -> Testbed {
+    let testbed = start_with_server();
+    for node in ["a", "b"] {
+        edit_config(&testbed, node, "resource.d/server", |text| {
+            text.replace("start)", &format!("start) [ $1 != bad ] || sleep {seconds};"))
+        });
+    }
+    testbed
+}
+
+fn await_revert(testbed: &Testbed, original: &str) {
+    testbed.wait_for_status("b", "the change is reverted", |status| {
+        status.health == "ok"
+            && status.notes.iter().any(|note| note.contains("was reverted, because shop has not started"))
+    });
+    assert_eq!(["a", "b"].map(|node| read_config(testbed, node, "haresources")), [original; 2]);
+}
+
+/// Harm: the group stays down because the operator's connection has ended, or its address moves for a typo.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_change_is_reverted_in_place_after_its_command_has_ended() {
+    let (testbed, since) = (start_with_slow_failure(4), now());
+    let original = read_config(&testbed, "a", "haresources");
+    edit_config(&testbed, "a", "haresources", |text| text.replace("::one", "::bad"));
+    assert!(run_hearth(&testbed, "a", &["apply", "--yes", "--timeout", "1"], 2).contains("Version 2 is installed"));
+    await_revert(&testbed, &original);
+    assert_undisturbed(&testbed, since);
+}
+
+/// Harm: the fallback of the second change is the first one, which fails too.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_second_bad_change_falls_back_to_the_working_version() {
+    let testbed = start_with_slow_failure(6);
+    let original = read_config(&testbed, "a", "haresources");
+    edit_config(&testbed, "a", "haresources", |text| text.replace("::one", "::bad"));
+    run_hearth(&testbed, "a", &["apply", "--yes", "--timeout", "1"], 2);
+    edit_config(&testbed, "a", "haresources", |_| {
+        original.replace("server::", "10.77.0.51/24/eth0 server::").replace("::one", "::bad")
+    });
+    run_hearth(&testbed, "a", &["apply", "--yes"], 2);
+    await_revert(&testbed, &original);
+}
+
+/// Harm: a broken script replaces the last good copy.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn an_edited_script_is_tried_before_it_is_copied() {
+    let testbed = start_with_server();
+    for broken in [SERVER_SCRIPT.replace("esac", "easc"), SERVER_SCRIPT.replace("status) [ -e", "status) [ ! -e")] {
+        edit_config(&testbed, "b", "resource.d/server", |_| broken);
+        assert!(run_hearth(&testbed, "b", &["apply", "--yes"], 6).contains("an edited script fails"));
+        assert_eq!(read_config(&testbed, "a", "resource.d/server"), SERVER_SCRIPT);
+    }
+
+    edit_config(&testbed, "b", "resource.d/server", |_| format!("{SERVER_SCRIPT}# edited\n"));
+    assert!(run_hearth(&testbed, "b", &["apply", "--yes"], 0).contains("+# edited"));
+    assert!(run_hearth(&testbed, "a", &["history", "2"], 0).contains("+# edited"));
+    run_hearth(&testbed, "a", &["rollback", "--yes"], 0);
+    assert_eq!(["a", "b"].map(|node| read_config(&testbed, node, "resource.d/server")), [SERVER_SCRIPT; 2]);
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_drain_is_undone_if_the_group_starts_nowhere_else() {
+    let testbed = start_with_server();
+    edit_config(&testbed, "b", "resource.d/server", |text| text.replace("start)", "start) exit 1;"));
+    assert!(run_hearth(&testbed, "a", &["node", "standby"], 2).contains("the drain was undone"));
+    testbed.wait_until_served_by("a", now());
+    assert_eq!(read_config(&testbed, "a", "port"), "one\n");
+}
+
+/// Harm: a refused edit is forgotten, and keeps the node out of the cluster after its next reboot.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_node_boots_although_its_files_have_errors() {
+    let testbed = Testbed::start_with_address("");
+    let await_note = || {
+        testbed.wait_for_status("a", "the errors on b are reported", |status| {
+            status.health == "ok" && status.notes.iter().any(|note| note.contains("files on b have errors"))
+        })
+    };
+    edit_config(&testbed, "b", "ha.cf", |text| text + "deadtime soon\n");
+    await_note();
+    testbed.run_command("b", &["stop"]);
+    testbed.cluster.start("b").unwrap();
+    await_note();
+    testbed.wait_until_served_by("b", testbed.run_command("a", &["node", "standby"]));
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_first_node_of_a_pair_accepts_commands() {
+    let testbed =
+        Testbed::new_pair(ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() }, ECHO_PORT);
+    testbed.cluster.start("a").unwrap();
+    testbed.wait_until_served_by("a", now());
+    testbed.wait_for_status("a", "the newest protocol is in use", |status| status.protocol_version >= Some(7));
+    assert!(run_hearth(&testbed, "a", &["resource", "stop", "10.77.0.50"], 0).contains("when the nodes meet"));
+    testbed.run_command("a", &["resource", "start", "10.77.0.50"]);
+    testbed.cluster.start("b").unwrap();
+    testbed.wait_until_settled("a");
+}
