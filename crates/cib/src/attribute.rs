@@ -8,10 +8,8 @@ use hearth_types::{Incarnation, NodeName, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::state::MemberState;
-use crate::{ClusterState, Rejection, list};
+use crate::{Capability, ClusterState, Rejection, list};
 
-/// The first wire version with attributes. An older daemon could not read them (R-WIRE-6).
-pub const ATTRIBUTES_WIRE_VERSION: u8 = 5;
 /// The maximum length of a name or a value, in bytes. The whole cluster state is sent to every new member.
 pub const MAX_ATTRIBUTE_BYTES: usize = 1024;
 /// The maximum number of attributes in the cluster state.
@@ -124,7 +122,7 @@ impl ClusterState {
         number: u64,
         changes: &[AttributeChange],
     ) -> Result<(), Rejection> {
-        self.require_wire_version(ATTRIBUTES_WIRE_VERSION)?;
+        self.require(Capability::Attributes)?;
         let node = self.node_mut(sender)?;
         if node.incarnation != incarnation {
             return Err(Rejection::Incarnation { node: sender.clone(), known: node.incarnation, named: incarnation });

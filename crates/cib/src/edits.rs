@@ -3,10 +3,6 @@
 use crate::IndexedModel;
 use hearth_types::ResourceSpec;
 
-/// The first wire version in which an edited resource stays stopped, or in maintenance, if an operator had requested
-/// that.
-pub(crate) const EDITS_KEEP_COMMANDS_WIRE_VERSION: u8 = 7;
-
 impl IndexedModel {
     /// Returns the resource that `old` has become through an edit, which is the most similar new resource with the same
     /// agent. Returns `None` if the id of `old` still exists.

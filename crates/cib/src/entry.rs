@@ -54,7 +54,7 @@ pub enum Entry {
         /// All nodes, in the order of ha.cf.
         nodes: Vec<NodeName>,
     },
-    /// Sets the resource graph of the current configuration. Requires [`crate::OVERRIDES_WIRE_VERSION`].
+    /// Sets the resource graph of the current configuration. Requires [`crate::Capability::Overrides`].
     Graph {
         /// The digest of the configuration to which the graph belongs. The entry is rejected if another configuration
         /// is in force.
@@ -135,7 +135,7 @@ pub enum Entry {
         addresses: BTreeSet<ResourceId>,
     },
     /// Records that a node has armed its watchdog, or no longer has one (R-LEASE-7). Requires
-    /// [`crate::WATCHDOG_WIRE_VERSION`].
+    /// [`crate::Capability::Watchdog`].
     #[serde(rename = "watched")]
     WatchdogStatus {
         /// The reporting node.
@@ -149,7 +149,7 @@ pub enum Entry {
     },
     /// Records that a lost node has provably either stopped all its resources or been reset by its watchdog (R-TAKE-2).
     /// This clears every may-be-active flag that the node had when it was lost. Requires
-    /// [`crate::WATCHDOG_WIRE_VERSION`].
+    /// [`crate::Capability::Watchdog`].
     #[serde(rename = "reset")]
     WatchdogReset {
         /// The lost node.
@@ -171,7 +171,7 @@ pub enum Entry {
     /// until then (R-TAKE-1).
     ///
     /// The confirmation comes from an operator, or from a fence device for a command issued after the loss. Requires
-    /// [`crate::FENCED_WIRE_VERSION`].
+    /// [`crate::Capability::Fencing`].
     Fenced {
         /// The fenced node.
         node: NodeName,
@@ -226,7 +226,7 @@ pub enum Entry {
         reason: String,
     },
     /// Begins the live migration of a running group, which may be active on both nodes from now on (R-TAKE-11).
-    /// Requires [`crate::MIGRATION_WIRE_VERSION`].
+    /// Requires [`crate::Capability::Migration`].
     Migrate {
         /// The group to migrate.
         group: GroupId,
@@ -242,7 +242,7 @@ pub enum Entry {
         /// The reason, for display.
         reason: String,
     },
-    /// Restricts a group to its first members. The group keeps its node. Requires [`crate::OVERRIDES_WIRE_VERSION`].
+    /// Restricts a group to its first members. The group keeps its node. Requires [`crate::Capability::Overrides`].
     Limit {
         /// The group to restrict.
         group: GroupId,
@@ -252,7 +252,7 @@ pub enum Entry {
         /// The reason why that member must not run.
         reason: String,
     },
-    /// Applies an operator's change of the overrides. Requires [`crate::OVERRIDES_WIRE_VERSION`].
+    /// Applies an operator's change of the overrides. Requires [`crate::Capability::Overrides`].
     Override {
         /// The id of the request.
         request: RequestId,
@@ -274,7 +274,7 @@ pub enum Entry {
         pings: (u16, u16),
     },
     /// Applies the attribute changes that a node's agents have made and that are not in the cluster state yet. Requires
-    /// [`crate::ATTRIBUTES_WIRE_VERSION`].
+    /// [`crate::Capability::Attributes`].
     Attributes {
         /// The node on which the changes were made.
         node: NodeName,
@@ -312,7 +312,7 @@ pub enum Entry {
         by: String,
     },
     /// Ends a requested placement, and keeps the group's failures (R-TAKE-15). Requires
-    /// [`crate::END_PLACEMENT_WIRE_VERSION`].
+    /// [`crate::Capability::EndPlacement`].
     EndPlacement {
         /// The group whose requested placement ends.
         group: GroupId,
@@ -329,7 +329,7 @@ pub enum Entry {
         /// The groups or resources to clear.
         subject: ClearSubject,
     },
-    /// Begins or ends maintenance mode. Requires [`crate::MAINTENANCE_WIRE_VERSION`].
+    /// Begins or ends maintenance mode. Requires [`crate::Capability::Maintenance`].
     Maintain {
         /// The id of the request.
         request: RequestId,
@@ -342,7 +342,7 @@ pub enum Entry {
         #[serde(rename = "order")]
         author: MaintenanceRequest,
     },
-    /// Replaces resources.crm on all nodes (R-JOIN-4). Requires [`crate::REWRITE_WIRE_VERSION`].
+    /// Replaces resources.crm on all nodes (R-JOIN-4). Requires [`crate::Capability::Rewrite`].
     Rewrite {
         /// The id of the request.
         request: RequestId,
@@ -356,7 +356,7 @@ pub enum Entry {
         /// The user who made the change.
         by: String,
     },
-    /// Commits a version of the configuration files (R-JOIN-6). Requires [`crate::HISTORY_WIRE_VERSION`].
+    /// Commits a version of the configuration files (R-JOIN-6). Requires [`crate::Capability::History`].
     Version {
         /// The id of the request.
         request: RequestId,
@@ -364,12 +364,12 @@ pub enum Entry {
         version: hearth_types::ConfigVersion,
     },
     /// Begins to verify the [`Entry::Version`] or [`Entry::Rewrite`] of the same batch (R-JOIN-7). Requires
-    /// [`crate::VERIFICATION_WIRE_VERSION`].
+    /// [`crate::Capability::Verification`].
     Verify {
         /// The configuration that a revert restores.
         fallback: crate::RevertTarget,
     },
-    /// Keeps or reverts a change (R-JOIN-7). Requires [`crate::VERIFICATION_WIRE_VERSION`].
+    /// Keeps or reverts a change (R-JOIN-7). Requires [`crate::Capability::Verification`].
     Verified {
         /// The index of the log entry that began the verification.
         #[serde(rename = "began")]
@@ -381,7 +381,7 @@ pub enum Entry {
         wall_ms: u64,
     },
     /// Expires a failed start or monitor (`failure_timeout`). The entry is rejected if there is a newer failure
-    /// (R-TAKE-8). Requires [`crate::FAILURE_EXPIRY_WIRE_VERSION`].
+    /// (R-TAKE-8). Requires [`crate::Capability::FailureExpiry`].
     #[serde(rename = "aged")]
     FailureExpired {
         /// The resource that failed.

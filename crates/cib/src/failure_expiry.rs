@@ -2,11 +2,7 @@
 
 use hearth_types::{Index, NodeName, OpAction, ResourceId};
 
-use crate::{ChangeKind, ClusterState, Rejection};
-
-/// The first wire version in which failures expire and forced stops are recorded. An older daemon could not read these
-/// entries (R-WIRE-6).
-pub const FAILURE_EXPIRY_WIRE_VERSION: u8 = 3;
+use crate::{Capability, ChangeKind, ClusterState, Rejection};
 
 impl ClusterState {
     /// Removes the failure that the entry at `index` recorded.
@@ -20,7 +16,7 @@ impl ClusterState {
         action: OpAction,
         index: Index,
     ) -> Result<(), Rejection> {
-        self.require_wire_version(FAILURE_EXPIRY_WIRE_VERSION)?;
+        self.require(Capability::FailureExpiry)?;
 
         let key = (resource.clone(), node.clone(), action);
         let is_newest = self.failures.get(&key).is_some_and(|failure| failure.index == index);

@@ -4,13 +4,7 @@ use hearth_codec::{AgreedGraph, GraphSource};
 use hearth_types::{NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterState, OVERRIDES_WIRE_VERSION, Rejection};
-
-/// The first wire version in which a new graph also marks promoted roles as possibly restarting. The other instances of
-/// the clone then wait for the demotion.
-const PROMOTED_OUTLOOK_WIRE_VERSION: u8 = 7;
-/// The first wire version in which all nodes understand the priorities in a graph.
-const PRIORITIES_WIRE_VERSION: u8 = 7;
+use crate::{Capability, ClusterState, Rejection};
 
 /// A node's forecast of what it will do with an instance. Other nodes need it for ordering, because it does not follow
 /// from the instance's assignment and state.
@@ -27,7 +21,7 @@ pub enum ActionForecast {
 impl ClusterState {
     /// Returns the first wire version in which all nodes can store a graph without losing part of it.
     pub fn wire_version_for_graph(source: &GraphSource) -> u8 {
-        if source.priorities.is_empty() { OVERRIDES_WIRE_VERSION } else { PRIORITIES_WIRE_VERSION }
+        if source.priorities.is_empty() { Capability::Overrides.version() } else { Capability::Priorities.version() }
     }
 
     /// Stores the resource graph of the configuration whose digest is `digest`.
@@ -44,7 +38,7 @@ impl ClusterState {
         let agreed = AgreedGraph::compile(source.clone());
         let is_observed = |id: &ResourceId| {
             self.spec(id).is_some_and(|spec| {
-                (spec.is_promoted_role() && self.wire_version >= PROMOTED_OUTLOOK_WIRE_VERSION)
+                (spec.is_promoted_role() && self.supports(Capability::PromotedOutlook))
                     || agreed.model().graph.edges(spec).is_some_and(|edges| edges.is_observed)
             })
         };

@@ -23,6 +23,7 @@ mod affected_groups;
 mod apply;
 mod assign;
 mod attribute;
+mod capability;
 mod change;
 mod commands;
 mod configure;
@@ -53,28 +54,26 @@ mod verification;
 mod versions;
 mod wire;
 
-pub use attribute::{ATTRIBUTES_WIRE_VERSION, AttributeChange, AttributeOwner, Attributes, MAX_ATTRIBUTE_BYTES};
+pub use attribute::{AttributeChange, AttributeOwner, Attributes, MAX_ATTRIBUTE_BYTES};
+pub use capability::Capability;
 pub use change::{ChangeKind, LastChange};
 pub use commands::{Author, PersistentCommand};
 pub use confirmation::FenceConfirmation;
 pub use duplicates::DuplicateInstances;
 pub use entry::{ClearSubject, Entry, Report, ReportKind, VersionSupport};
-pub use failure_expiry::FAILURE_EXPIRY_WIRE_VERSION;
 pub use graph::ActionForecast;
-pub use maintenance::{MAINTENANCE_WIRE_VERSION, MaintenanceRequest, MaintenanceState, MaintenanceSubject};
-pub use migration::{MIGRATION_WIRE_VERSION, Migration, MigrationStage};
+pub use maintenance::{MaintenanceRequest, MaintenanceState, MaintenanceSubject};
+pub use migration::{Migration, MigrationStage};
 pub use model::IndexedModel;
 pub use nodes::MAX_VOTERS;
-pub use overrides::{OVERRIDES_WIRE_VERSION, Override, Overrides};
-pub use placement::{ADOPTION_AUTHOR, END_PLACEMENT_WIRE_VERSION, PlacementKind};
+pub use overrides::{Override, Overrides};
+pub use placement::{ADOPTION_AUTHOR, PlacementKind};
 pub use rejection::Rejection;
 pub use request::{DRILL_SUFFIX, RequestId, RequestKind, RequestLabel};
-pub use rewrite::{CrmFile, CrmFileContents, MAX_CRM_FILE_BYTES, REWRITE_WIRE_VERSION};
+pub use rewrite::{CrmFile, CrmFileContents, MAX_CRM_FILE_BYTES};
 pub use state::{
     Assignment, ClusterState, Failure, MAX_ANCESTORS, MIN_VOTERS_FOR_LEASES, MemberState, NodeState,
     RequestedPlacement, ResourceState, UncleanMark, Voter,
 };
-pub use stateless::STATELESS_WIRE_VERSION;
-pub use verification::{ChangeVerification, RevertTarget, VERIFICATION_WIRE_VERSION, VerificationStage};
-pub use versions::{HISTORY_WIRE_VERSION, MAX_VERSIONS_KEPT, Versions};
-pub use wire::{CLEAN_WHEN_OFF_WIRE_VERSION, FENCED_WIRE_VERSION, WATCHDOG_WIRE_VERSION};
+pub use verification::{ChangeVerification, RevertTarget, VerificationStage};
+pub use versions::{MAX_VERSIONS_KEPT, Versions};

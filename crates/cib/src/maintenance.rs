@@ -5,11 +5,7 @@ use alloc::string::String;
 use hearth_types::{GroupId, NodeName, OpAction};
 use serde::{Deserialize, Serialize};
 
-use crate::{ChangeKind, ClusterState, IndexedModel, Rejection};
-
-/// The first wire version with maintenance mode. An older daemon would continue to recover resources, and could not
-/// read its own log (R-WIRE-6).
-pub const MAINTENANCE_WIRE_VERSION: u8 = 5;
+use crate::{Capability, ChangeKind, ClusterState, IndexedModel, Rejection};
 
 /// The scope of a maintenance command.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -97,7 +93,7 @@ impl ClusterState {
         begins: bool,
         author: &MaintenanceRequest,
     ) -> Result<(), Rejection> {
-        self.require_wire_version(MAINTENANCE_WIRE_VERSION)?;
+        self.require(Capability::Maintenance)?;
         match subject {
             MaintenanceSubject::Node(node) => drop(self.node_mut(node)?),
             MaintenanceSubject::Group(group) if self.model.group(group).is_none() => {
@@ -184,7 +180,7 @@ impl ClusterState {
             let successor =
                 members.filter_map(|member| self.model.resource(&member.id)).map(|(group, _)| &group.id).next();
             let edited = || {
-                let old = old.filter(|_| self.wire_version >= crate::edits::EDITS_KEEP_COMMANDS_WIRE_VERSION)?;
+                let old = old.filter(|_| self.supports(Capability::EditsKeepCommands))?;
                 let edited_member =
                     old.resources.iter().find_map(|member| self.model.find_edited_resource(before, member))?;
                 let (group, _) = self.model.resource(&edited_member.id)?;

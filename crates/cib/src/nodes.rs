@@ -10,14 +10,10 @@ use hearth_types::{
 };
 
 use crate::state::{MAX_ANCESTORS, MemberState, UncleanMark, Voter};
-use crate::wire::CLEAN_WHEN_OFF_WIRE_VERSION;
-use crate::{ChangeKind, ClusterState, FENCED_WIRE_VERSION, NodeState, Rejection, RequestId, WATCHDOG_WIRE_VERSION};
+use crate::{Capability, ChangeKind, ClusterState, NodeState, Rejection, RequestId};
 
 /// The maximum number of voters in an epoch (R-LEDGER-2).
 pub const MAX_VOTERS: usize = 7;
-
-/// The first wire version in which a majority can take over without fencing. An older daemon would reject the entry.
-const UNFENCED_MAJORITY_WIRE_VERSION: u8 = 7;
 
 impl MemberState {
     /// Returns a description of the state for messages.
@@ -111,10 +107,8 @@ impl ClusterState {
         self.check_permit_supported(permit)?;
         let is_lost = self.node_mut(name)?.member == MemberState::Lost;
         let count = self.node_order.len();
-        let is_by_majority = count > 2
-            && is_lost
-            && permit == PermitKind::Unfenced
-            && self.wire_version >= UNFENCED_MAJORITY_WIRE_VERSION;
+        let is_by_majority =
+            count > 2 && is_lost && permit == PermitKind::Unfenced && self.supports(Capability::UnfencedMajority);
         if count != 2 && self.voters.len() != 1 && !is_by_majority {
             return Err(Rejection::NotAPair { count });
         }
@@ -276,7 +270,7 @@ impl ClusterState {
         incarnation: Incarnation,
         timeout_ms: Option<u32>,
     ) -> Result<(), Rejection> {
-        self.require_wire_version(WATCHDOG_WIRE_VERSION)?;
+        self.require(Capability::Watchdog)?;
         let node = self.node_mut(name)?;
         if timeout_ms.is_some() && node.member != MemberState::Admitted {
             return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
@@ -296,7 +290,7 @@ impl ClusterState {
         name: &NodeName,
         generation: MembershipGeneration,
     ) -> Result<(), Rejection> {
-        self.require_wire_version(WATCHDOG_WIRE_VERSION)?;
+        self.require(Capability::Watchdog)?;
         let node = self.check_lost_with_lease(name, generation)?;
         if node.watchdog_ms.is_none() {
             return Err(Rejection::NoWatchdog { node: name.clone() });
@@ -357,8 +351,8 @@ impl ClusterState {
         confirmation: &str,
         upto: Index,
     ) -> Result<(), Rejection> {
-        self.require_wire_version(FENCED_WIRE_VERSION)?;
-        let fence_makes_clean = self.wire_version >= CLEAN_WHEN_OFF_WIRE_VERSION;
+        self.require(Capability::Fencing)?;
+        let fence_makes_clean = self.supports(Capability::CleanWhenOff);
         let node = self.node_mut(name)?;
         if node.member != MemberState::Lost && !(fence_makes_clean && node.is_unclean_before_joining()) {
             return Err(Rejection::FencedNodeNotLost { node: name.clone(), state: node.member.as_str() });

@@ -1,6 +1,5 @@
 //! Operator overrides: nodes in standby, and resources that are disabled or being restarted.
 
-use crate::edits::EDITS_KEEP_COMMANDS_WIRE_VERSION;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -8,10 +7,7 @@ use core::fmt;
 use hearth_types::{GroupSpec, MultipleActive, NodeName, ResourceId, ResourceSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{ChangeKind, ClusterState, DuplicateInstances, IndexedModel, Rejection};
-
-/// The first wire version with overrides, limits and [`crate::ReportKind::Stale`]. An older daemon could not read them.
-pub const OVERRIDES_WIRE_VERSION: u8 = 6;
+use crate::{Capability, ChangeKind, ClusterState, DuplicateInstances, IndexedModel, Rejection};
 
 /// A change of the overrides.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,7 +69,7 @@ impl Overrides {
 
 impl ClusterState {
     pub(crate) fn apply_override(&mut self, change: &Override, by: &str) -> Result<(), Rejection> {
-        self.require_wire_version(OVERRIDES_WIRE_VERSION)?;
+        self.require(Capability::Overrides)?;
         match change {
             Override::Standby(node) => {
                 self.node_mut(node)?;
@@ -115,7 +111,7 @@ impl ClusterState {
             self.overrides.disabled.extend(added.map(|member| (member.primitive().into(), by.clone())));
         }
 
-        if self.wire_version >= EDITS_KEEP_COMMANDS_WIRE_VERSION {
+        if self.supports(Capability::EditsKeepCommands) {
             let disabled_successor = |(_, old): (_, &ResourceSpec)| {
                 let by = self.overrides.disabled_by(old)?;
                 Some((self.model.find_edited_resource(before, old)?.primitive().into(), by.into()))

@@ -4,10 +4,7 @@
 
 use hearth_types::{GroupId, Index};
 
-use crate::{ClusterState, Rejection, RequestKind, RequestLabel, RequestedPlacement};
-
-/// The first wire version with [`crate::Entry::EndPlacement`].
-pub const END_PLACEMENT_WIRE_VERSION: u8 = 7;
+use crate::{Capability, ClusterState, Rejection, RequestKind, RequestLabel, RequestedPlacement};
 
 /// The author of the placements that pin adopted groups. It is a stored format.
 pub const ADOPTION_AUTHOR: &str = "adoption";
@@ -41,7 +38,7 @@ impl ClusterState {
     /// Removes the placement that the log entry at `index` requested. The entry is rejected if a newer placement has
     /// replaced that one.
     pub(crate) fn end_placement(&mut self, group: &GroupId, index: Index) -> Result<(), Rejection> {
-        self.require_wire_version(END_PLACEMENT_WIRE_VERSION)?;
+        self.require(Capability::EndPlacement)?;
         if self.placements.get(group).is_none_or(|placement| placement.index != index) {
             return Err(Rejection::PlacementReplaced { group: group.clone() });
         }

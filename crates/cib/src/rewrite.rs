@@ -8,10 +8,8 @@ use core::fmt;
 use core::ops::Deref;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{ChangeKind, ClusterState, Rejection};
+use crate::{Capability, ChangeKind, ClusterState, Rejection};
 
-/// The first wire version in which the cluster state holds resources.crm. An older daemon could not read it (R-WIRE-6).
-pub const REWRITE_WIRE_VERSION: u8 = 5;
 /// The maximum size of the file, in bytes. The whole cluster state is sent to every new member.
 pub const MAX_CRM_FILE_BYTES: usize = 256 << 10;
 /// The number of digests of superseded texts that are kept.
@@ -77,7 +75,7 @@ impl ClusterState {
     /// Replaces the text whose digest is `before`. A change that is based on an older text is rejected, because it
     /// would undo the changes in between.
     pub(crate) fn rewrite_crm_file(&mut self, before: u64, digest: u64, text: &str) -> Result<(), Rejection> {
-        self.require_wire_version(REWRITE_WIRE_VERSION)?;
+        self.require(Capability::Rewrite)?;
         if text.len() > MAX_CRM_FILE_BYTES {
             return Err(Rejection::FileTooLarge { bytes: text.len() });
         }

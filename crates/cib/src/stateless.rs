@@ -3,11 +3,7 @@
 
 use hearth_types::{MultipleActive, NodeName, ResourceId, ResourceSpec};
 
-use crate::{ClusterState, MemberState};
-
-/// The first wire version in which a stateless resource on a lost node delays neither its own restart nor the removal
-/// of that node.
-pub const STATELESS_WIRE_VERSION: u8 = 7;
+use crate::{Capability, ClusterState, MemberState};
 
 impl ClusterState {
     /// Returns true if `node` is lost and the resource is stateless, so that nothing has to wait for its stop there.
@@ -22,9 +18,9 @@ impl ClusterState {
     }
 
     /// Returns true if [`ClusterState::apply`] must wait for the resource to stop on `node`. Before
-    /// [`STATELESS_WIRE_VERSION`] that is always the case, to match older daemons.
+    /// [`Capability::Stateless`] that is always the case, to match older daemons.
     pub fn awaits_stop(&self, resource: &ResourceId, node: &NodeName) -> bool {
-        self.wire_version < STATELESS_WIRE_VERSION || !self.is_stateless_on_lost_node(resource, node)
+        !self.supports(Capability::Stateless) || !self.is_stateless_on_lost_node(resource, node)
     }
 
     /// Returns true if the resource has stopped on every node whose stop must be awaited.
@@ -42,7 +38,7 @@ impl ClusterState {
 
     /// Completes the restarts that were waiting only for stops on lost nodes.
     pub(crate) fn complete_abandoned_restarts(&mut self) {
-        if self.wire_version >= STATELESS_WIRE_VERSION {
+        if self.supports(Capability::Stateless) {
             self.overrides.restarting.clone().iter().for_each(|resource| self.complete_restart(resource));
         }
     }

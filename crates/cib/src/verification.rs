@@ -9,10 +9,7 @@ use hearth_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterState, Failure, IndexedModel, Rejection};
-
-/// The first wire version in which the cluster verifies and reverts changes.
-pub const VERIFICATION_WIRE_VERSION: u8 = 7;
+use crate::{Capability, ClusterState, Failure, IndexedModel, Rejection};
 
 /// The configuration that a revert restores.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,7 +93,7 @@ impl ClusterState {
 
     /// Begins to verify the change that the same batch has committed.
     pub(crate) fn begin_verification(&mut self, fallback: &RevertTarget) -> Result<(), Rejection> {
-        self.require_wire_version(VERIFICATION_WIRE_VERSION)?;
+        self.require(Capability::Verification)?;
         if matches!(fallback, RevertTarget::BeforeVersion { number, id } if self.version_before(*number, *id).is_none())
         {
             return Ok(());
@@ -124,7 +121,7 @@ impl ClusterState {
         revert_reason: Option<&str>,
         wall_ms: u64,
     ) -> Result<(), Rejection> {
-        self.require_wire_version(VERIFICATION_WIRE_VERSION)?;
+        self.require(Capability::Verification)?;
         let Some(mut verification) = self.versions.verification.take_if(|current| current.began_at_index == began)
         else {
             return Ok(());

@@ -5,10 +5,8 @@ use alloc::vec::Vec;
 use hearth_types::{ConfigVersion, Index, NodeName};
 use serde::{Deserialize, Serialize};
 
-use crate::{ChangeKind, ChangeVerification, ClusterState, Rejection, VERIFICATION_WIRE_VERSION};
+use crate::{Capability, ChangeKind, ChangeVerification, ClusterState, Rejection};
 
-/// The first wire version with a history. An older daemon could not read it.
-pub const HISTORY_WIRE_VERSION: u8 = 6;
 /// The number of versions that are kept.
 pub const MAX_VERSIONS_KEPT: usize = 32;
 /// The number of digests of replaced resource configurations that are kept.
@@ -75,7 +73,7 @@ impl ClusterState {
     /// Returns the version whose files a node should have.
     pub fn version_to_install(&self, node: &NodeName) -> Option<&ConfigVersion> {
         // In older wire versions, a saved version overwrites `base` and `nodes`.
-        let candidates = if self.wire_version < VERIFICATION_WIRE_VERSION { 1 } else { MAX_VERSIONS_KEPT };
+        let candidates = if !self.supports(Capability::Verification) { 1 } else { MAX_VERSIONS_KEPT };
         let mut newest_first = self.versions.history.iter().rev().take(candidates);
         newest_first.find(|version| version.kind.is_installed()).filter(|_| self.versions.nodes.contains(node))
     }
@@ -89,7 +87,8 @@ impl ClusterState {
     /// A version that does not have the next number has lost a race with another one. It is ignored instead of
     /// rejected, so that its request is still recorded as finished.
     pub(crate) fn commit_version(&mut self, version: &ConfigVersion) -> Result<(), Rejection> {
-        self.require_wire_version(HISTORY_WIRE_VERSION)?;
+        self.require(Capability::History)?;
+        let can_verify = self.supports(Capability::Verification);
         if version.number != self.next_version_number() {
             return Ok(());
         }
@@ -97,7 +96,7 @@ impl ClusterState {
         let versions = &mut self.versions;
         versions.history.push(version.clone());
         versions.history.drain(..versions.history.len().saturating_sub(MAX_VERSIONS_KEPT));
-        if version.kind.is_installed() || self.wire_version < VERIFICATION_WIRE_VERSION {
+        if version.kind.is_installed() || !can_verify {
             versions.base_digest = self.digest;
             versions.nodes.clone_from(&self.node_order);
         }
@@ -113,11 +112,11 @@ impl ClusterState {
 
     /// Remembers the resource configuration that `digest` is about to replace.
     pub(crate) fn remember_replaced_digest(&mut self, digest: u64) {
-        if self.wire_version < HISTORY_WIRE_VERSION || digest == self.digest {
+        if !self.supports(Capability::History) || digest == self.digest {
             return;
         }
 
-        if self.wire_version >= VERIFICATION_WIRE_VERSION {
+        if self.supports(Capability::Verification) {
             self.versions.base_digest = 0;
         }
         let replaced = &mut self.versions.replaced_digests;

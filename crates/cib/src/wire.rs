@@ -3,18 +3,7 @@
 use hearth_types::{MembershipGeneration, NodeName, PermitKind};
 
 use crate::state::MemberState;
-use crate::{ChangeKind, ClusterState, Rejection, VersionSupport};
-
-/// The first wire version with the entry `Fenced` and the permit `fenced`. An older daemon could not read them
-/// (R-WIRE-6).
-pub const FENCED_WIRE_VERSION: u8 = 3;
-
-/// The first wire version with the entries `WatchdogStatus` and `WatchdogReset`, and the permit `watchdog` (R-TAKE-2).
-pub const WATCHDOG_WIRE_VERSION: u8 = 4;
-
-/// The first wire version in which fencing a node also clears its unclean mark. From this version on, an unclean node
-/// that has never been a member can be fenced too.
-pub const CLEAN_WHEN_OFF_WIRE_VERSION: u8 = 5;
+use crate::{Capability, ChangeKind, ClusterState, Rejection, VersionSupport};
 
 impl ClusterState {
     /// Rejects an entry that needs a newer wire version than the one in use. An older daemon could not read its own log
@@ -30,8 +19,8 @@ impl ClusterState {
     pub(crate) fn check_permit_supported(&self, permit: PermitKind) -> Result<(), Rejection> {
         match permit {
             PermitKind::Unfenced | PermitKind::Tiebreaker | PermitKind::Resigned => Ok(()),
-            PermitKind::Fenced => self.require_wire_version(FENCED_WIRE_VERSION),
-            PermitKind::Watchdog => self.require_wire_version(WATCHDOG_WIRE_VERSION),
+            PermitKind::Fenced => self.require(Capability::Fencing),
+            PermitKind::Watchdog => self.require(Capability::Watchdog),
         }
     }
 

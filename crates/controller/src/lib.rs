@@ -50,10 +50,7 @@ pub use background::Deferred;
 pub use controller::Controller;
 pub use effects::alert::{Alert, AlertKind, Condition, DeviceState};
 pub use effects::event::{Event, EventId, Severity};
-pub use hearth_cib::{
-    ATTRIBUTES_WIRE_VERSION, CLEAN_WHEN_OFF_WIRE_VERSION, ClusterState, FENCED_WIRE_VERSION, MemberState, NodeState,
-    Voter,
-};
+pub use hearth_cib::{Capability, ClusterState, MemberState, NodeState, Voter};
 pub use hearth_executor::AddressChange;
 pub use hearth_ledger::LazyText;
 pub use hearth_scheduler::{ComputedPlacement, ForeignAddress};

@@ -13,7 +13,7 @@
 use alloc::format;
 
 use hearth_actions::BlockerKind;
-use hearth_cib::{ActionForecast, ClusterState, OVERRIDES_WIRE_VERSION, ReportKind, ResourceState};
+use hearth_cib::{ActionForecast, Capability, ClusterState, ReportKind, ResourceState};
 use hearth_model::graph::{Action, Management, Vertex};
 use hearth_types::{OpAction, ResourceId};
 
@@ -21,10 +21,6 @@ use crate::Executor;
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::local::{DirtyReason, LocalResource, ResourcePhase};
 use crate::order::OrderBlocker;
-
-/// The first wire version in which a planned stop is reported when it begins. An older daemon would announce that report
-/// as a restart.
-const STOP_REPORT_WIRE_VERSION: u8 = 7;
 
 impl Executor {
     /// Returns true if a resource is being restarted in place, and the cluster's wire version supports reporting that.
@@ -45,7 +41,7 @@ impl Executor {
 
         is_restarting
             && self.is_assigned_here(id)
-            && self.cluster_state.as_ref().is_some_and(|state| state.wire_version >= OVERRIDES_WIRE_VERSION)
+            && self.cluster_state.as_ref().is_some_and(|state| state.supports(Capability::Overrides))
     }
 
     /// Returns true if a resource is being restarted in place and may have a mandatory dependent on another node.
@@ -71,10 +67,7 @@ impl Executor {
         // The DC verifies a changed definition by observing the start that follows the restart, so it must learn of the
         // restart.
         let is_verified = resource.needs_restart()
-            && self
-                .cluster_state
-                .as_ref()
-                .is_some_and(|state| state.wire_version >= hearth_cib::VERIFICATION_WIRE_VERSION);
+            && self.cluster_state.as_ref().is_some_and(|state| state.supports(Capability::Verification));
         let is_awaited = self.graph.edges(&resource.spec).is_some_and(|edges| {
             self.is_observed(resource)
                 || (edges.is_awaited_remotely && edges.remote_dependents.is_empty())
@@ -88,7 +81,7 @@ impl Executor {
     /// it here again before the stop has ended, and would then start its dependents.
     pub(crate) fn should_report_stop(&self, state: &ClusterState, resource: &LocalResource) -> bool {
         resource.is_running_action(OpAction::Stop)
-            && state.wire_version >= STOP_REPORT_WIRE_VERSION
+            && state.supports(Capability::StopReports)
             && state.active_flag(&resource.spec.id, &self.local).is_some()
             && self.graph.edges(&resource.spec).is_some_and(|edges| edges.is_awaited_remotely || edges.is_observed)
     }
@@ -118,8 +111,7 @@ impl Executor {
         action: Action,
         evaluation: &ResourceEvaluation,
     ) -> Option<OrderBlocker> {
-        let can_announce =
-            self.cluster_state.as_ref().is_some_and(|state| state.wire_version >= OVERRIDES_WIRE_VERSION);
+        let can_announce = self.cluster_state.as_ref().is_some_and(|state| state.supports(Capability::Overrides));
         if !can_announce || self.peers.as_ref().is_some_and(|peers| peers.is_empty()) {
             return None;
         }
@@ -162,8 +154,7 @@ impl Executor {
             let Some((resource, state)) = self.resources.get(id).zip(self.cluster_state.as_ref()) else { continue };
             let is_observed = self.is_observed(resource) || self.is_stalled_before_start(resource);
             let agreed = state.action_forecast(id, &self.local);
-            let is_reported =
-                state.wire_version >= OVERRIDES_WIRE_VERSION && state.active_flag(id, &self.local).is_some();
+            let is_reported = state.supports(Capability::Overrides) && state.active_flag(id, &self.local).is_some();
             if !is_reported || (!is_observed && agreed.is_none()) || resource.state == ResourcePhase::Unknown {
                 continue;
             }

@@ -1,7 +1,7 @@
 //! Reports instances that Hearth did not start, so that the cluster can apply `multiple-active`.
 
 use core::time::Duration;
-use hearth_cib::{OVERRIDES_WIRE_VERSION, ReportKind};
+use hearth_cib::{Capability, ReportKind};
 use hearth_types::{MultipleActive, ResourceId, Timestamp};
 
 use crate::Executor;
@@ -46,7 +46,7 @@ impl Executor {
 
         is_undecided
             && self.multiple_active_policy(id) == MultipleActive::Block
-            && state.wire_version >= OVERRIDES_WIRE_VERSION
+            && state.supports(Capability::Overrides)
             && resource.state == ResourcePhase::Running
             && resource.can_be_left_untouched()
             && !self.stop_everything
@@ -74,7 +74,7 @@ impl Executor {
             UnexpectedInstance::Found(_) if self.is_assigned_here(id) || (!resource.is_active() && is_outdated()) => {
                 None
             }
-            UnexpectedInstance::Found(_) if state.wire_version < OVERRIDES_WIRE_VERSION => {
+            UnexpectedInstance::Found(_) if !state.supports(Capability::Overrides) => {
                 resource.is_active().then_some(sighting)
             }
             UnexpectedInstance::Found(_) => {

@@ -9,7 +9,7 @@ use hearth_actions::{
     ActionGraph, Blocker, BlockerKind, Control, Definitions, Instance, Phase, Presence, RemovedResource, Replacement,
     StopCause,
 };
-use hearth_cib::{ClusterState, OVERRIDES_WIRE_VERSION};
+use hearth_cib::{Capability, ClusterState};
 use hearth_model::graph::{Action, Management};
 use hearth_types::{GroupId, NodeName, OpAction, ResourceId};
 
@@ -166,7 +166,7 @@ impl Executor {
     fn remote_instance(&self, state: &ClusterState, resource: &LocalResource, node: &NodeName) -> Instance {
         let presence = match self.is_peer_responsive(node) {
             false => Presence::Silent,
-            true if state.wire_version < OVERRIDES_WIRE_VERSION => Presence::Uncoordinated,
+            true if !state.supports(Capability::Overrides) => Presence::Uncoordinated,
             true if self.intentions.leaving.contains(node) => Presence::Leaving,
             true => Presence::Online,
         };

@@ -12,7 +12,7 @@ use crate::paxos::{Paxos, PaxosInit};
 use crate::retained::RetainedChanges;
 use crate::rollback::WriteCounters;
 use crate::storage::{EpochLog, Journal, JournalLine, LogItem};
-use hearth_cib::{ClusterState, Entry, Rejection};
+use hearth_cib::{Capability, ClusterState, Entry, Rejection};
 use hearth_types::{EpochName, Index, NodeIdentity, NodeName};
 use omnipaxos::messages::Message;
 use omnipaxos::util::LogEntry;
@@ -23,9 +23,6 @@ use std::time::Duration;
 /// The number of log entries after which the DC compacts the log. It does so by starting a new epoch with the same
 /// voters from a snapshot. This bounds memory, the log on disk and the restart time (about 300 bytes per entry).
 const MAX_EPOCH_ENTRIES: usize = 1000;
-/// The first wire version in which consecutive proposals share a message. A recording of an older daemon contains one
-/// acknowledgement for each proposal, and could not be replayed otherwise.
-const SHARED_MESSAGES_WIRE_VERSION: u8 = 7;
 
 /// The parameters of a [`ReplicatedLog`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -308,7 +305,7 @@ impl ReplicatedLog {
         let Some(paxos) = self.paxos.as_mut() else { return false };
         let accepted = paxos.append(LogItem(entry.into()));
         self.compact_if_needed();
-        if self.cluster_state().is_some_and(|state| state.wire_version >= SHARED_MESSAGES_WIRE_VERSION) {
+        if self.cluster_state().is_some_and(|state| state.supports(Capability::SharedMessages)) {
             // No entry is decided before another voter has responded. The message stays in omnipaxos until the next
             // drain, so that consecutive proposals share it, and cost the other voters one write.
             self.flush_writes();

@@ -14,7 +14,7 @@ use crate::{Cause, LiveView};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_cib::{ClusterState, OVERRIDES_WIRE_VERSION};
+use hearth_cib::{Capability, ClusterState};
 use hearth_model::{PlacementUnit, Score};
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
@@ -102,7 +102,7 @@ const ALL_MEMBERS: usize = usize::MAX;
 /// Returns true if the cluster can run part of a group. With older protocol versions, a group runs as a whole or not at
 /// all.
 pub(crate) fn supports_partial_groups(state: &ClusterState) -> bool {
-    state.wire_version >= OVERRIDES_WIRE_VERSION
+    state.supports(Capability::Overrides)
 }
 
 /// Returns the number of leading members that no operator has disabled or is restarting.

@@ -24,10 +24,10 @@ pub enum ReportKind {
         message: String,
     },
     /// The source node of a live migration has completed `migrate_to` (R-TAKE-11). Requires
-    /// [`crate::MIGRATION_WIRE_VERSION`].
+    /// [`crate::Capability::Migration`].
     Sent,
     /// The live migration has failed. This counts as a failure. The resource stays flagged as possibly active, because
-    /// both nodes must stop it. Requires [`crate::MIGRATION_WIRE_VERSION`].
+    /// both nodes must stop it. Requires [`crate::Capability::Migration`].
     MigrationFailed {
         /// Exit code, if a process was involved.
         code: Option<i32>,
@@ -50,7 +50,7 @@ pub enum ReportKind {
         /// The agent's message.
         message: String,
     },
-    /// A stop has succeeded, but needed SIGTERM or SIGKILL (R-TAKE-8). Requires [`crate::FAILURE_EXPIRY_WIRE_VERSION`].
+    /// A stop has succeeded, but needed SIGTERM or SIGKILL (R-TAKE-8). Requires [`crate::Capability::FailureExpiry`].
     ///
     /// This counts as a failed stop, and does not clear the may-be-active flag. A separate `Stopped` report clears the
     /// flag, unless the resource is restarted in place.
@@ -59,10 +59,10 @@ pub enum ReportKind {
         message: String,
     },
     /// The resource is stopping or being restarted in place, and stays flagged as possibly active. Requires
-    /// [`crate::OVERRIDES_WIRE_VERSION`].
+    /// [`crate::Capability::Overrides`].
     Stale,
     /// The node's forecast of the resource's next action, for the ordering on other nodes. This changes neither the
-    /// may-be-active flag nor the resource's state. Requires [`crate::OVERRIDES_WIRE_VERSION`].
+    /// may-be-active flag nor the resource's state. Requires [`crate::Capability::Overrides`].
     Outlook(Option<crate::ActionForecast>),
     /// The monitor has found the resource stopped or unhealthy. This counts as a failure, and the resource stays
     /// flagged as possibly active.
@@ -73,7 +73,7 @@ pub enum ReportKind {
         message: String,
     },
     /// A start or stop has failed, and `on-fail` selects a response that the other reports cannot express. This counts
-    /// as a failure, and the resource stays flagged as possibly active. Requires [`crate::OVERRIDES_WIRE_VERSION`].
+    /// as a failure, and the resource stays flagged as possibly active. Requires [`crate::Capability::Overrides`].
     ActionFailed {
         /// The action that failed.
         action: OpAction,
@@ -83,7 +83,7 @@ pub enum ReportKind {
         message: String,
     },
     /// The node has found an instance that Hearth did not start and that is not assigned to it. This does not change
-    /// the may-be-active flag. Requires [`crate::OVERRIDES_WIRE_VERSION`].
+    /// the may-be-active flag. Requires [`crate::Capability::Overrides`].
     Unexpected {
         /// The response if another node runs the resource too.
         response: MultipleActive,

@@ -6,7 +6,7 @@ use hearth_types::*;
 
 fn new_cluster() -> Cluster {
     let mut cluster = Cluster::new(&["web"]);
-    cluster.0.wire_version = ATTRIBUTES_WIRE_VERSION;
+    cluster.0.wire_version = Capability::Attributes.version();
     cluster
 }
 
@@ -90,7 +90,7 @@ fn a_lost_node_keeps_only_its_permanent_attributes() {
 #[test]
 fn attributes_require_their_wire_version() {
     let mut cluster = new_cluster();
-    cluster.0.wire_version = ATTRIBUTES_WIRE_VERSION - 1;
+    cluster.0.wire_version = Capability::Attributes.version() - 1;
     let entry = attribute_update(&cluster, "a", 1, &[(AttributeOwner::Transient("a".into()), "x", Some("1"))]);
     cluster.assert_rejected("R-WIRE-6", entry);
     let text = serde_json::to_string(&cluster.0).unwrap();

@@ -10,7 +10,7 @@ fn stored_graph_entries() -> Vec<Entry> {
 
 fn new_cluster() -> Cluster {
     let mut cluster = Cluster::new(&["disk", "db"]);
-    cluster.0.wire_version = OVERRIDES_WIRE_VERSION;
+    cluster.0.wire_version = Capability::Overrides.version();
     ["disk", "db"].into_iter().for_each(|group| cluster.apply_ok(Cluster::assign(group, "a")));
     cluster
 }
@@ -76,7 +76,7 @@ fn stored_priorities_are_read_and_need_all_nodes_to_know_them() {
     let text = include_str!("../../../../tests/cargo/stored/wire-7/priorities.json");
     let entry: Entry = serde_json::from_str(text).unwrap();
     let Entry::Graph { source, .. } = &entry else { panic!("{entry:?}") };
-    assert!(ClusterState::wire_version_for_graph(source) > OVERRIDES_WIRE_VERSION);
+    assert!(ClusterState::wire_version_for_graph(source) > Capability::Overrides.version());
 
     let mut cluster = new_cluster();
     cluster.0.wire_version = ClusterState::wire_version_for_graph(source);

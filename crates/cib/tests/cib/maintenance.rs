@@ -11,7 +11,7 @@ fn maintenance_entry(cluster: &Cluster, number: u64, subject: MaintenanceSubject
 
 fn cluster_in_maintenance(groups: &[&str], subject: MaintenanceSubject) -> Cluster {
     let mut cluster = Cluster::new(groups);
-    cluster.0.wire_version = MAINTENANCE_WIRE_VERSION;
+    cluster.0.wire_version = Capability::Maintenance.version();
     for group in groups {
         cluster.apply_ok(Cluster::assign(group.split(' ').next().unwrap(), "a"));
     }
@@ -24,7 +24,7 @@ fn cluster_in_maintenance(groups: &[&str], subject: MaintenanceSubject) -> Clust
 #[test]
 fn maintenance_requires_its_wire_version() {
     let mut cluster = Cluster::new(&["web"]);
-    cluster.0.wire_version = MAINTENANCE_WIRE_VERSION - 1;
+    cluster.0.wire_version = Capability::Maintenance.version() - 1;
     let entry = maintenance_entry(&cluster, 1, MaintenanceSubject::All, true);
     cluster.assert_rejected("R-WIRE-6", entry);
     let text = serde_json::to_string(&cluster.0).unwrap();
@@ -71,7 +71,7 @@ fn the_groups_of_a_lost_node_in_maintenance_fail_over() {
 #[test]
 fn a_move_in_progress_completes_during_maintenance() {
     let mut cluster = Cluster::new(&["web"]);
-    cluster.0.wire_version = MAINTENANCE_WIRE_VERSION;
+    cluster.0.wire_version = Capability::Maintenance.version();
     cluster.apply_ok(Cluster::assign("web", "a"));
     cluster.apply_ok(Cluster::unassign("web"));
     let entry = maintenance_entry(&cluster, 1, MaintenanceSubject::All, true);

@@ -6,7 +6,7 @@ use hearth_types::*;
 
 fn new_cluster() -> Cluster {
     let mut cluster = Cluster::new(&["disk db web"]);
-    cluster.0.wire_version = OVERRIDES_WIRE_VERSION;
+    cluster.0.wire_version = Capability::Overrides.version();
     cluster
 }
 
@@ -31,7 +31,7 @@ fn assigned_resources(cluster: &Cluster) -> Vec<&str> {
 #[test]
 fn overrides_and_limits_require_their_wire_version() {
     let mut cluster = new_cluster();
-    cluster.0.wire_version = OVERRIDES_WIRE_VERSION - 1;
+    cluster.0.wire_version = Capability::Overrides.version() - 1;
     cluster.assert_rejected("R-WIRE-6", override_entry(&cluster, Override::Standby("a".into())));
     cluster.assert_rejected("R-WIRE-6", limit_entry(Some("db")));
     let text = serde_json::to_string(&cluster.0).unwrap();

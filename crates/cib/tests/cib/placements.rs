@@ -75,11 +75,14 @@ fn end_placement_entry_does_not_remove_a_newer_placement() {
         cluster
     };
 
-    let mut cluster = moved_at(100, END_PLACEMENT_WIRE_VERSION);
+    let mut cluster = moved_at(100, Capability::EndPlacement.version());
     cluster.apply_ok(end.clone());
     assert!(groups_with_placement(&cluster).is_empty());
 
-    let replaced = moved_at(101, END_PLACEMENT_WIRE_VERSION).apply(end.clone());
+    let replaced = moved_at(101, Capability::EndPlacement.version()).apply(end.clone());
     assert_eq!(replaced, Err(Rejection::PlacementReplaced { group: "one".into() }));
-    assert!(matches!(moved_at(100, END_PLACEMENT_WIRE_VERSION - 1).apply(end), Err(Rejection::VersionNotInUse { .. })));
+    assert!(matches!(
+        moved_at(100, Capability::EndPlacement.version() - 1).apply(end),
+        Err(Rejection::VersionNotInUse { .. })
+    ));
 }

@@ -611,7 +611,7 @@ fn the_fence_batch_for_older_daemons_also_requires_an_address_probe() {
     cluster.apply_ok(Entry::Lost { node: node.clone(), generation });
 
     let mut newer = Cluster(cluster.0.clone());
-    newer.0.wire_version = FENCED_WIRE_VERSION;
+    newer.0.wire_version = Capability::Fencing.version();
     newer.apply_ok(Entry::Fenced {
         node: node.clone(),
         generation,
@@ -641,7 +641,7 @@ fn the_fence_batch_for_older_daemons_also_requires_an_address_probe() {
 #[test]
 fn a_later_fence_clears_flags_that_were_set_after_the_loss() {
     let mut cluster = Cluster::new(&["10.0.0.1"]);
-    cluster.0.wire_version = FENCED_WIRE_VERSION;
+    cluster.0.wire_version = Capability::Fencing.version();
     let node = NodeName::from("b");
     let generation = cluster.0.nodes[&node].generation;
     cluster.apply_ok(Entry::Lost { node: node.clone(), generation });

@@ -24,7 +24,9 @@ fn cluster_after_failover(wire_version: u8) -> Cluster {
 /// Harm: daemons of two releases compute different states from one log.
 #[test]
 fn stateless_restart_ignores_lost_node_from_wire_version_7() {
-    for (version, is_complete) in [(STATELESS_WIRE_VERSION - 1, false), (STATELESS_WIRE_VERSION, true)] {
+    for (version, is_complete) in
+        [(Capability::Stateless.version() - 1, false), (Capability::Stateless.version(), true)]
+    {
         let mut cluster = cluster_after_failover(version);
         let change = Override::Restart(vec!["proxy".into()]);
         cluster.apply_ok(Entry::Override { request: cluster.request_id(1), change, by: "root".into() });
@@ -36,7 +38,8 @@ fn stateless_restart_ignores_lost_node_from_wire_version_7() {
 
 #[test]
 fn lost_node_with_stateless_resource_is_removable_from_wire_version_7() {
-    for (version, is_removed) in [(STATELESS_WIRE_VERSION - 1, false), (STATELESS_WIRE_VERSION, true)] {
+    for (version, is_removed) in [(Capability::Stateless.version() - 1, false), (Capability::Stateless.version(), true)]
+    {
         let mut cluster = cluster_after_failover(version);
         cluster.apply_ok(Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1)], permit: None });
         assert_eq!(cluster.apply(configure_entry(&["a"])).is_ok(), is_removed);

@@ -29,7 +29,7 @@ fn configure_with_digest(cluster: &mut Cluster, digest: u64) {
 /// Harm: two operators apply at once, and the second silently replaces files that it has never seen.
 #[test]
 fn r_join_6_first_of_two_concurrent_versions_wins() {
-    let mut cluster = new_cluster(HISTORY_WIRE_VERSION);
+    let mut cluster = new_cluster(Capability::History.version());
     commit_version(&mut cluster, 1, 10);
     commit_version(&mut cluster, 1, 11);
     commit_version(&mut cluster, 3, 12);
@@ -40,7 +40,7 @@ fn r_join_6_first_of_two_concurrent_versions_wins() {
 
 #[test]
 fn only_the_latest_versions_and_digests_are_kept() {
-    let mut cluster = new_cluster(HISTORY_WIRE_VERSION);
+    let mut cluster = new_cluster(Capability::History.version());
     for number in 1..=100 {
         commit_version(&mut cluster, number, number);
         configure_with_digest(&mut cluster, 1000 + number);
@@ -55,7 +55,7 @@ fn only_the_latest_versions_and_digests_are_kept() {
 /// Harm: after a rollback, the files that are running count as outdated.
 #[test]
 fn restored_configuration_is_no_longer_outdated() {
-    let mut cluster = new_cluster(HISTORY_WIRE_VERSION);
+    let mut cluster = new_cluster(Capability::History.version());
     let first = cluster.0.digest;
     configure_with_digest(&mut cluster, 77);
     configure_with_digest(&mut cluster, 77);
@@ -67,7 +67,7 @@ fn restored_configuration_is_no_longer_outdated() {
 /// Harm: a daemon of the last release cannot read its own log.
 #[test]
 fn an_older_wire_version_keeps_no_history() {
-    let mut cluster = new_cluster(HISTORY_WIRE_VERSION - 1);
+    let mut cluster = new_cluster(Capability::History.version() - 1);
     configure_with_digest(&mut cluster, 77);
     let entry = Entry::Version { request: cluster.request_id(1), version: test_version(1, 1) };
     assert!(matches!(cluster.0.apply(cluster.0.applied.next(), &entry), Err(Rejection::VersionNotInUse { .. })));
@@ -76,7 +76,7 @@ fn an_older_wire_version_keeps_no_history() {
 
 /// Returns a cluster in which `web` is running, and version 2 has just been committed with version 1 as its fallback.
 fn cluster_verifying_change() -> Cluster {
-    let mut cluster = new_cluster(VERIFICATION_WIRE_VERSION);
+    let mut cluster = new_cluster(Capability::Verification.version());
     cluster.apply_ok(Cluster::assign("web", "a"));
     cluster.apply_report("a", "web", ReportKind::Started);
     commit_version(&mut cluster, 1, 10);
@@ -140,11 +140,11 @@ fn the_stored_forms_of_a_verification_are_decoded() {
     let (_, by_text, _, versions, attribute) = stored_samples();
     assert_eq!(Entry::Verify { fallback: versions.verification.unwrap().fallback.unwrap() }, by_text);
     assert!(matches!(
-        new_cluster(VERIFICATION_WIRE_VERSION - 1).apply(by_text),
+        new_cluster(Capability::Verification.version() - 1).apply(by_text),
         Err(Rejection::VersionNotInUse { .. })
     ));
 
-    let mut cluster = new_cluster(VERIFICATION_WIRE_VERSION);
+    let mut cluster = new_cluster(Capability::Verification.version());
     cluster.apply_ok(attribute);
     assert_eq!(cluster.0.attribute(&"a".into(), "local-settings"), Some("9f3c5d2e80b17a41"));
     assert_eq!(cluster.0.attribute(&"a".into(), "reloading"), Some("yes"));

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::effects::refused;
 use crate::requests::names::resolve_group;
 use crate::requests::{CommandGoal, CommandProposal, Requests};
-use hearth_cib::{ClusterState, Entry, MAINTENANCE_WIRE_VERSION, MaintenanceRequest, MaintenanceSubject};
+use hearth_cib::{Capability, ClusterState, Entry, MaintenanceRequest, MaintenanceSubject};
 use hearth_control::{MaintenanceView, Reply};
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId};
 use std::collections::BTreeSet;
@@ -202,10 +202,12 @@ fn validate_command(
     let existing = maintenance_for(state, &subject);
 
     if command.begins {
-        if state.wire_version < MAINTENANCE_WIRE_VERSION {
+        if !state.supports(Capability::Maintenance) {
             let version = state.wire_version;
-            let reason =
-                format!("protocol version {version} is in use, and maintenance needs {MAINTENANCE_WIRE_VERSION}");
+            let reason = format!(
+                "protocol version {version} is in use, and maintenance needs {}",
+                Capability::Maintenance.version()
+            );
             return Err(refused(reason, cluster.wire_version_note().as_deref(), false));
         }
         if let Some(existing) = existing {

@@ -8,7 +8,7 @@ use crate::effects::refused;
 use crate::requests::names::{NameTarget, resolve_name};
 use crate::requests::{CommandGoal, CommandProposal, Requests, Undo};
 use crate::resources::addressing::{AnycastStatus, anycast_attribute};
-use hearth_cib::{ClusterState, Entry, Override, STATELESS_WIRE_VERSION};
+use hearth_cib::{Capability, ClusterState, Entry, Override};
 use hearth_control::{Reply, ResourceAction};
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec};
 use std::collections::BTreeSet;
@@ -164,7 +164,8 @@ fn check_restartable(state: &ClusterState, ids: &[ResourceId]) -> Result<(), Rep
 
     let reason = format!(
         "{id} may still be running on {node}, which is offline, and a restart would wait for that node before protocol \
-         version {STATELESS_WIRE_VERSION}"
+         version {}",
+        Capability::Stateless.version()
     );
     let help = format!("run `hearth resource stop {id}` and then `hearth resource start {id}`");
     Err(refused(reason, Some(&help), false))

@@ -6,7 +6,7 @@ use crate::effects::{Effects, refused};
 use crate::lease::Lease;
 use crate::requests::{CommandGoal, CommandProposal, Requests};
 use crate::{Output, Severity};
-use hearth_cib::{ClusterState, Entry, HISTORY_WIRE_VERSION, RevertTarget, VERIFICATION_WIRE_VERSION};
+use hearth_cib::{Capability, ClusterState, Entry, RevertTarget};
 use hearth_control::{History, Reply};
 use hearth_types::{ConfigVersion, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -31,13 +31,14 @@ impl VersionInstaller {
     }
 }
 
-/// Refuses a command that needs protocol version [`HISTORY_WIRE_VERSION`] while an older one is in use.
+/// Refuses a command that needs [`Capability::History`] while an older protocol version is in use.
 pub(crate) fn require_history_version(cluster: &Cluster) -> Result<(), Reply> {
     let version = cluster.version_in_use();
-    if version >= HISTORY_WIRE_VERSION {
+    if version >= Capability::History.version() {
         return Ok(());
     }
-    let reason = format!("protocol version {version} is in use, and this command needs {HISTORY_WIRE_VERSION}");
+    let reason =
+        format!("protocol version {version} is in use, and this command needs {}", Capability::History.version());
     Err(refused(reason, cluster.wire_version_note().as_deref(), false))
 }
 
@@ -54,7 +55,7 @@ pub(crate) fn history_reply(cluster: &Cluster, state: &ClusterState) -> Reply {
         offline: names(offline),
         is_current,
         is_settled: is_current && !state.has_removed_resource_running(),
-        can_revert: state.wire_version >= VERIFICATION_WIRE_VERSION,
+        can_revert: state.supports(Capability::Verification),
         is_verifying: state.versions.verification.is_some(),
         last_revert: state.versions.last_revert.clone().map(|(index, harm)| (index.0, harm)),
     };
@@ -86,9 +87,7 @@ pub(crate) fn commit_version_request(
 /// Returns the entry that commits `change` and begins its verification, if there is a fallback and the protocol version
 /// supports that.
 pub(crate) fn with_verification(cluster: &Cluster, change: Entry, fallback: Option<RevertTarget>) -> Entry {
-    match fallback
-        .filter(|_| cluster.cluster_state().is_some_and(|state| state.wire_version >= VERIFICATION_WIRE_VERSION))
-    {
+    match fallback.filter(|_| cluster.supports(Capability::Verification)) {
         Some(fallback) => Entry::Batch(vec![change, Entry::Verify { fallback }]),
         None => change,
     }

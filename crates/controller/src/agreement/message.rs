@@ -46,11 +46,11 @@ pub(crate) enum PeerMessage {
         result: NodeListResult,
     },
     /// All private attributes of the sender, which are kept only in memory. Sent after each change, from protocol
-    /// version [`hearth_cib::ATTRIBUTES_WIRE_VERSION`] on.
+    /// version [`hearth_cib::Capability::Attributes`] on.
     #[serde(rename = "Private")]
     PrivateAttributes(BTreeMap<String, String>),
     /// Notifies the receiver's clone instance of an operation on another instance. It is retransmitted until it is
-    /// acknowledged. Sent from protocol version [`hearth_cib::ATTRIBUTES_WIRE_VERSION`] on.
+    /// acknowledged. Requires [`hearth_cib::Capability::Attributes`].
     #[serde(rename = "Notice")]
     CloneNotice(Box<CloneNotice>),
     /// Acknowledges that a notification was delivered.
@@ -81,11 +81,10 @@ pub(crate) enum PeerMessage {
     /// The longest deadtime that the sender has stored for each node (R-LEASE-14). The channel is ordered, so these
     /// values arrive before every later message of the replicated log. An older daemon drops this message.
     LeaseBounds(hearth_ledger::Deadtimes),
-    /// An encrypted frame for the receiver's driver. Sent from protocol version [`hearth_cib::HISTORY_WIRE_VERSION`]
-    /// on.
+    /// An encrypted frame for the receiver's driver. Requires [`hearth_cib::Capability::History`].
     Encrypted(Vec<u8>),
     /// Commands the receiver to shut down together with all other nodes. It is retransmitted until the sender has shut
-    /// down. Sent from protocol version [`hearth_cib::HISTORY_WIRE_VERSION`] on.
+    /// down. Requires [`hearth_cib::Capability::History`].
     StopAll {
         /// The user and node that gave the command.
         by: String,

@@ -1,7 +1,7 @@
 //! Values that follow from ha.cf and the protocol version, and that several modules need.
 
 use crate::cluster::Cluster;
-use hearth_cib::FENCED_WIRE_VERSION;
+use hearth_cib::Capability;
 use hearth_config::FenceDevice;
 use hearth_types::{NodeName, PermitKind};
 use hearth_wire::{Heartbeat, Tiebreaker};
@@ -94,7 +94,7 @@ impl Cluster {
     pub(crate) fn supports_fenced_permit(&self) -> bool {
         // An epoch that this node founds alone inherits the retained version.
         let version = self.cluster_state().map(|state| state.wire_version).or(self.replica.retained_wire_version());
-        version.is_some_and(|version| version >= FENCED_WIRE_VERSION)
+        version.is_some_and(|version| version >= Capability::Fencing.version())
     }
 
     /// Returns the permit to store in the cluster state, which both daemons of the pair must be able to decode.

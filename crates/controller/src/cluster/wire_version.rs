@@ -9,7 +9,7 @@
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use hearth_cib::{Entry, MemberState, OVERRIDES_WIRE_VERSION, VersionSupport};
+use hearth_cib::{Capability, Entry, MemberState, VersionSupport};
 use hearth_ledger::Note;
 use hearth_membership::PeerView;
 use hearth_types::{NodeName, RELEASED_WIRE_VERSION, Timestamp};
@@ -223,10 +223,15 @@ impl Cluster {
         let raise =
             |version| Some(Entry::RaiseWireVersion { version, support: self.unanimous_version_support(version)? });
         // Versions 6 and 7 encode packets alike, so one entry can take both steps.
-        match raise(version + 1).filter(|_| version == OVERRIDES_WIRE_VERSION) {
+        match raise(version + 1).filter(|_| version == Capability::Overrides.version()) {
             Some(second) => Some((version + 1, Entry::Batch(vec![raise(version)?, second]))),
             None => Some((version, raise(version)?)),
         }
+    }
+
+    /// Returns true if there is a cluster state, and its wire version has a capability.
+    pub(crate) fn supports(&self, capability: Capability) -> bool {
+        self.cluster_state().is_some_and(|state| state.supports(capability))
     }
 
     /// Returns the newest version of each node in the cluster state, if all of them are members and support `version`.

@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
-use hearth_cib::{ATTRIBUTES_WIRE_VERSION, ClearSubject, ClusterState, Entry, MAX_ATTRIBUTE_BYTES};
+use hearth_cib::{Capability, ClearSubject, ClusterState, Entry, MAX_ATTRIBUTE_BYTES};
 use hearth_scheduler::reason::Condition;
 use hearth_types::{GroupSpec, MembershipGeneration, NodeName, OpAction, PermitKind, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -219,7 +219,7 @@ impl Dc {
     /// therefore read [`QUARANTINES_ATTRIBUTE`], so that the status is the same everywhere.
     fn quarantines(&self, cluster: &Cluster) -> BTreeMap<NodeName, usize> {
         let other_dc = cluster.replica().dc().filter(|dc| dc != cluster.local());
-        let state = cluster.cluster_state().filter(|state| state.wire_version >= ATTRIBUTES_WIRE_VERSION);
+        let state = cluster.cluster_state().filter(|state| state.supports(Capability::Attributes));
         if let Some((dc, state)) = other_dc.zip(state) {
             let entries = state.attribute(&dc, QUARANTINES_ATTRIBUTE).unwrap_or_default().split(' ');
             let pairs = entries.filter_map(|entry| entry.rsplit_once(':'));

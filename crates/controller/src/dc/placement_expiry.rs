@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::dc::Dc;
-use hearth_cib::{ClusterState, END_PLACEMENT_WIRE_VERSION, Entry, PlacementKind, RequestedPlacement};
+use hearth_cib::{Capability, ClusterState, Entry, PlacementKind, RequestedPlacement};
 use hearth_model::graph::NodeCheck;
 use hearth_types::{GroupId, Index, NodeName};
 use serde::{Deserialize, Serialize};
@@ -60,8 +60,7 @@ impl Dc {
 
     /// Proposes the end of the placements that no longer apply.
     pub(crate) fn propose_placement_ends(&self, cluster: &mut Cluster) {
-        let Some(state) = cluster.state_with_pending().filter(|state| state.wire_version >= END_PLACEMENT_WIRE_VERSION)
-        else {
+        let Some(state) = cluster.state_with_pending().filter(|state| state.supports(Capability::EndPlacement)) else {
             return;
         };
 

@@ -7,7 +7,7 @@ use crate::effects::{Effects, refused};
 use crate::fencing::{DeviceTest, Fencing};
 use crate::lease::Lease;
 use crate::requests::{CommandGoal, CommandProposal, Requests};
-use hearth_cib::{CLEAN_WHEN_OFF_WIRE_VERSION, ClusterState, FENCED_WIRE_VERSION, MemberState, NodeState};
+use hearth_cib::{Capability, ClusterState, MemberState, NodeState};
 use hearth_control::Reply;
 use hearth_membership::Liveness;
 use hearth_types::{MembershipGeneration, NodeName, ResourceId, Timestamp};
@@ -381,10 +381,13 @@ impl Fencing {
 
         let (request, confirmation) = (requests.next_request(cluster), format!("confirmed by {requester}"));
         let version = cluster.cluster_state().map_or(0, |state| state.wire_version);
-        let needed =
-            if is_unclean_non_member(cluster, &node) { CLEAN_WHEN_OFF_WIRE_VERSION } else { FENCED_WIRE_VERSION };
+        let needed = if is_unclean_non_member(cluster, &node) {
+            Capability::CleanWhenOff.version()
+        } else {
+            Capability::Fencing.version()
+        };
         let entry = self.fenced_entry(cluster, &node, confirmation.clone(), Some(request.clone()));
-        let Some(entry) = entry.filter(|_| needed == FENCED_WIRE_VERSION || version >= needed) else {
+        let Some(entry) = entry.filter(|_| needed == Capability::Fencing.version() || version >= needed) else {
             let reason = format!("protocol version {version} is in use, and this command needs {needed}");
             let help = format!("upgrade hearthd on every node (`hearth status` shows the versions), or start {node}");
             return Err(refused(reason, Some(&help), false));

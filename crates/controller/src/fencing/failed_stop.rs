@@ -7,7 +7,7 @@ use crate::effects::Effects;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::requests::Requests;
-use hearth_cib::{ClusterState, Entry, FENCED_WIRE_VERSION, MemberState, ResourceState};
+use hearth_cib::{Capability, ClusterState, Entry, MemberState, ResourceState};
 use hearth_types::{GroupSpec, MembershipGeneration, NodeName, OnFail, OpAction, PermitKind, ResourceId, Timestamp};
 
 /// Returns the first resource on `node` that has a failed stop or a fatal failure, and cannot be released by lease
@@ -73,7 +73,7 @@ pub(crate) fn resource_requiring_fence<'a>(
     let targets_node = |device: &hearth_config::FenceDevice| device.targets.contains_key(node);
     let resource = blocking_resource(cluster, state, node)?;
     // With an older protocol version, the node with the failed stop could remain the DC and admit itself again.
-    let version_supports_fence = !cluster.is_majority_mode() || state.wire_version >= FENCED_WIRE_VERSION;
+    let version_supports_fence = !cluster.is_majority_mode() || state.supports(Capability::Fencing);
 
     let node_state = state.nodes.get(node)?;
     let lost = node_state.member == MemberState::Lost;

@@ -6,7 +6,7 @@ use crate::fencing::Fencing;
 use crate::fencing::failed_stop::waits_for_fence;
 use crate::lease::Lease;
 use crate::requests::Requests;
-use hearth_cib::{ClusterState, Entry, FENCED_WIRE_VERSION, MemberState, NodeState, RequestId};
+use hearth_cib::{Capability, ClusterState, Entry, MemberState, NodeState, RequestId};
 use hearth_types::{MembershipGeneration, NodeName, ResourceId, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -124,8 +124,10 @@ impl Fencing {
                 && needs_fence(state, node)
         };
         let text = |node: &NodeName| {
-            let reason =
-                format!("protocol version {version} is in use, and failover after fencing needs {FENCED_WIRE_VERSION}");
+            let reason = format!(
+                "protocol version {version} is in use, and failover after fencing needs {}",
+                Capability::Fencing.version()
+            );
             format!("{node} was fenced, but its groups cannot fail over: {reason}. Start {node}.")
         };
         self.fences.keys().filter(is_waiting).map(text).collect()

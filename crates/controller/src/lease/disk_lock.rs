@@ -11,6 +11,7 @@ use crate::effects::Effects;
 use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
+use hearth_cib::Capability;
 use hearth_types::{DiskLockHolder, DiskLockRequest, NodeName, PermitKind, Timestamp};
 use hearth_wire::Tiebreaker;
 use serde::{Deserialize, Serialize};
@@ -364,5 +365,5 @@ impl Lease {
 /// lock, and its watchdog is not in the cluster state (R-WIRE-6).
 fn version_without_lock(cluster: &Cluster) -> Option<u8> {
     let version = cluster.cluster_state()?.wire_version;
-    (version < hearth_cib::WATCHDOG_WIRE_VERSION).then_some(version)
+    (version < Capability::Watchdog.version()).then_some(version)
 }

@@ -10,7 +10,7 @@ use crate::resources::adoption::advance_adoption;
 use crate::resources::{executor_policy, log_executor_event};
 use crate::verifier::RELOADING_ATTRIBUTE;
 use crate::{Output, Severity};
-use hearth_cib::{Entry, ReportKind};
+use hearth_cib::{Capability, Entry, ReportKind};
 use hearth_config::HeartbeatPath;
 use hearth_executor::{AddressChange, ExecutorInput, ExecutorOutput, OutgoingReport, Permissions};
 use hearth_types::{OpAction, OpResult, ResourceId, Timestamp};
@@ -98,9 +98,7 @@ impl Node {
     /// Publishes the faults that only this node can see, so that the status is the same on every node.
     pub(super) fn publish_local_faults(&mut self, now: Timestamp) {
         let (cluster, local) = (&self.cluster, self.cluster.local());
-        let Some(state) =
-            cluster.cluster_state().filter(|state| state.wire_version >= hearth_cib::ATTRIBUTES_WIRE_VERSION)
-        else {
+        let Some(state) = cluster.cluster_state().filter(|state| state.supports(Capability::Attributes)) else {
             return;
         };
         // The cluster state accepts attributes only from the incarnation that it has admitted.

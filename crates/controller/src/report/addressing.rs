@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::report::summary::{Headline, join_names};
 use crate::resources::addressing::{AnycastStatus, anycast_attribute, probe_port_attribute};
-use hearth_cib::{ClusterState, VERIFICATION_WIRE_VERSION};
+use hearth_cib::{Capability, ClusterState};
 use hearth_config::ProviderConfig;
 use hearth_control::{AttributeScope, GroupHealth, GroupView, Health, RunState, Status};
 use hearth_scheduler::{ProviderStatus, provider_attribute};
@@ -17,7 +17,7 @@ pub(crate) const LOCAL_SETTINGS_ATTRIBUTE: &str = "local-settings";
 /// Returns the digest of this node's local settings, which it publishes as a node attribute. Older daemons publish no
 /// digest, so `None` is returned while an older protocol version is in use.
 pub(crate) fn local_settings(cluster: &Cluster, state: &ClusterState) -> Option<String> {
-    let is_compared = state.wire_version >= VERIFICATION_WIRE_VERSION && !state.model.is_witness(cluster.local());
+    let is_compared = state.supports(Capability::Verification) && !state.model.is_witness(cluster.local());
     hearth_config::local_settings_digest(cluster.config())
         .filter(|_| is_compared)
         .map(|digest| format!("{digest:016x}"))

@@ -7,7 +7,7 @@ use crate::agreement::Agreement;
 use crate::agreement::message::PeerMessage;
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
-use hearth_cib::{ATTRIBUTES_WIRE_VERSION, AttributeChange, AttributeOwner, ClusterState, Entry, MAX_ATTRIBUTE_BYTES};
+use hearth_cib::{AttributeChange, AttributeOwner, Capability, ClusterState, Entry, MAX_ATTRIBUTE_BYTES};
 use hearth_control::{AttributeScope, AttributeView, Reply};
 use hearth_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -152,9 +152,7 @@ impl PendingAttributes {
 
     /// Returns the cluster state, or `None` if no change is pending or the protocol version has no attributes.
     fn state_if_pending<'a>(&self, cluster: &'a Cluster) -> Option<&'a ClusterState> {
-        cluster
-            .cluster_state()
-            .filter(|state| state.wire_version >= ATTRIBUTES_WIRE_VERSION && !self.waiting.is_empty())
+        cluster.cluster_state().filter(|state| state.supports(Capability::Attributes) && !self.waiting.is_empty())
     }
 
     /// Returns all attributes as this node knows them: those in the cluster state, overlaid with the pending changes
@@ -283,7 +281,7 @@ impl PendingAttributes {
 
     /// Sends this node's private attributes to `peer`.
     pub(crate) fn send_private_attributes(&self, cluster: &Cluster, agreement: &mut Agreement, peer: &NodeName) {
-        let is_supported = cluster.cluster_state().is_some_and(|state| state.wire_version >= ATTRIBUTES_WIRE_VERSION);
+        let is_supported = cluster.supports(Capability::Attributes);
         if let Some(private) =
             self.private.get(cluster.local()).filter(|_| is_supported && *peer != *cluster.local()).cloned()
         {

@@ -17,7 +17,7 @@ use crate::resources::Resources;
 use crate::resources::merged_notices::{can_merge_notices, merged_variables};
 use crate::resources::notify_variables::{InstanceTransition, clone_instances, implied_stops, ocf_operation_name};
 use crate::{Output, Severity};
-use hearth_cib::{ATTRIBUTES_WIRE_VERSION, ClusterState};
+use hearth_cib::{Capability, ClusterState};
 use hearth_executor::LocalState;
 use hearth_types::{
     Incarnation, Instance, NodeName, NotifyList, OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpResult, OpTimeouts,
@@ -304,8 +304,7 @@ impl Resources {
         index: usize,
     ) -> bool {
         let mut outgoing = self.notices.outgoing[index].clone();
-        let supports_notify =
-            cluster.cluster_state().is_some_and(|state| state.wire_version >= ATTRIBUTES_WIRE_VERSION);
+        let supports_notify = cluster.supports(Capability::Attributes);
         let incarnation_of = |node: &NodeName| match *node == *cluster.local() {
             true => Some(cluster.incarnation()),
             false => cluster.members().peer(node).filter(|peer| supports_notify && peer.is_alive())?.incarnation,

@@ -5,7 +5,7 @@
 use crate::fixture::{
     ALL_PERMISSIONS, ExecutorFixture, LOCAL_NODE, NO_PERMISSIONS, PEER_NODE, group_spec, resource_model, resource_spec,
 };
-use hearth_cib::{Entry, FAILURE_EXPIRY_WIRE_VERSION, ReportKind, ResourceState};
+use hearth_cib::{Capability, Entry, ReportKind, ResourceState};
 use hearth_executor::{ExecutorInput, ExecutorOutput, LocalState, Permissions, ResourceEventKind};
 use hearth_types::*;
 use std::time::Duration;
@@ -382,7 +382,7 @@ fn a_forced_stop_counts_as_stopped_and_is_logged() {
 #[test]
 fn a_forced_stop_during_a_restart_is_reported() {
     let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web"]);
-    node.cluster_state.wire_version = FAILURE_EXPIRY_WIRE_VERSION;
+    node.cluster_state.wire_version = Capability::FailureExpiry.version();
     node.sync_state();
     node.running_resources.remove(&"web".into());
     node.advance_time(Duration::from_secs(10));

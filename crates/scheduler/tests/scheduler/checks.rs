@@ -1,7 +1,7 @@
 //! Tests how node checks influence the placement of a group of haresources.
 
 use crate::story::Scenario;
-use hearth_cib::{AttributeChange, AttributeOwner, Entry, RequestId};
+use hearth_cib::{AttributeChange, AttributeOwner, Capability, Entry, RequestId};
 use hearth_model::graph::{Graph, NodeCheck, NodePriority};
 use hearth_types::NodeName;
 
@@ -109,7 +109,7 @@ fn a_blocked_port_delays_a_failback_but_no_failover() {
 fn group_does_not_wait_for_check_results_under_an_old_protocol_version() {
     for is_required in [true, false] {
         let mut scenario = cluster_with_check(is_required);
-        scenario.cluster_state.wire_version = hearth_cib::ATTRIBUTES_WIRE_VERSION - 1;
+        scenario.cluster_state.wire_version = Capability::Attributes.version() - 1;
         assert_eq!(settle_and_get_owner(&mut scenario).as_deref(), Some("a"));
     }
 }

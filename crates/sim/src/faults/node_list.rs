@@ -10,7 +10,7 @@ use crate::rng::Rng;
 use crate::swarm::Step;
 use crate::world::Simulator;
 use hearth_control::Request;
-use hearth_controller::{CLEAN_WHEN_OFF_WIRE_VERSION, ClusterState, FENCED_WIRE_VERSION, NodeState};
+use hearth_controller::{Capability, ClusterState, NodeState};
 use hearth_types::NodeName;
 
 /// Chooses a node to add or remove in one of ten clusters with at least two nodes. Nodes are removed only from clusters
@@ -190,7 +190,8 @@ fn must_rejoin_first(world: &Simulator, removed: usize) -> bool {
     let has_never_joined =
         |state: &ClusterState| state.nodes.get(name).is_some_and(NodeState::is_unclean_before_joining);
     let is_blocked = |state: &ClusterState| {
-        let needed = if has_never_joined(state) { CLEAN_WHEN_OFF_WIRE_VERSION } else { FENCED_WIRE_VERSION };
+        let needed =
+            if has_never_joined(state) { Capability::CleanWhenOff.version() } else { Capability::Fencing.version() };
         state.wire_version < needed && (has_never_joined(state) || state.resources_active_on(name).next().is_some())
     };
     is_off && states.any(is_blocked)

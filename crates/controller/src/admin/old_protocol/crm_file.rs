@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
 use crate::requests::is_request_applied;
 use crate::{Output, Severity};
-use hearth_cib::{ClusterState, CrmFile, Entry, MAX_CRM_FILE_BYTES, REWRITE_WIRE_VERSION, RequestId, RevertTarget};
+use hearth_cib::{Capability, ClusterState, CrmFile, Entry, MAX_CRM_FILE_BYTES, RequestId, RevertTarget};
 use hearth_control::Reply;
 use hearth_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -127,9 +127,12 @@ impl RewriteState {
         text: &str,
     ) -> Result<(), Reply> {
         let state = writable?;
-        if state.wire_version < REWRITE_WIRE_VERSION {
+        if !state.supports(Capability::Rewrite) {
             let version = state.wire_version;
-            let reason = format!("protocol version {version} is in use, and this command needs {REWRITE_WIRE_VERSION}");
+            let reason = format!(
+                "protocol version {version} is in use, and this command needs {}",
+                Capability::Rewrite.version()
+            );
             return Err(refused(reason, cluster.wire_version_note().as_deref(), false));
         }
 

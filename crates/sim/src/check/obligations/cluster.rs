@@ -4,7 +4,7 @@ use super::OpenObligations;
 use crate::act::ProgramMode;
 use crate::layout::ms;
 use crate::site::Site;
-use hearth_controller::{ATTRIBUTES_WIRE_VERSION, ClusterState};
+use hearth_controller::{Capability, ClusterState};
 use hearth_types::GroupSpec;
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ pub(super) fn check_cluster_obligations(site: &Site, open: &mut OpenObligations)
 
 /// Returns true if the protocol version in use lets the DC see the results of checks and providers.
 fn supports_node_attributes(state: &ClusterState) -> bool {
-    state.wire_version >= ATTRIBUTES_WIRE_VERSION
+    state.supports(Capability::Attributes)
 }
 
 /// Returns true if nothing prevents a group from running on a node.
