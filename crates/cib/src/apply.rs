@@ -24,6 +24,7 @@ impl ClusterState {
             Entry::Batch(entries) => entries.iter().try_for_each(|entry| next.apply_single_entry(entry))?,
             entry => next.apply_single_entry(entry)?,
         }
+        next.inherit_watched_groups(self);
         *self = next;
         Ok(())
     }

@@ -113,6 +113,16 @@ impl ClusterState {
         Ok(())
     }
 
+    /// Makes a verification that has just begun also watch the groups of the one that it replaces. Older daemons do not. That is safe,
+    /// because the groups affect only what a DC proposes.
+    pub(crate) fn inherit_watched_groups(&mut self, before: &ClusterState) {
+        let Some(old) = &before.versions.verification else { return };
+        if let Some(new) = self.versions.verification.as_mut().filter(|new| new.began_at_index != old.began_at_index) {
+            let watched = before.model.groups.iter().filter(|group| old.watches(before, group));
+            new.running_groups.extend(watched.map(|group| group.id.clone()));
+        }
+    }
+
     /// Keeps the change of the entry `began`, or reverts it if there is a `revert_reason`. Does nothing if a newer
     /// change has replaced it.
     pub(crate) fn end_verification(

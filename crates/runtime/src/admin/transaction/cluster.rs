@@ -7,7 +7,7 @@ use crate::config::files::LocalEnvironment;
 use crate::config::setup::Directories;
 use hearth_config::{Config, Sources};
 use hearth_control::{
-    ChangeError, ChangeErrorKind, ConfigFiles, FileCheck, FileOperation, FileResult, History, Reply, Request, Status,
+    ChangeError, ChangeErrorKind, ConfigFiles, FileCheck, FileOperation, FileResult, History, Reply, Request,
 };
 use hearth_types::{ConfigVersion, NodeName};
 use std::time::{Duration, Instant};
@@ -54,13 +54,6 @@ impl ClusterClient<'_> {
     /// Fails if a version has been committed since this client was opened.
     pub(super) fn require_latest(&self) -> Result<(), ChangeError> {
         if self.reopen()?.history.versions == self.history.versions { Ok(()) } else { Err(overtaken_error()) }
-    }
-
-    pub(super) fn status(&self) -> Result<Box<Status>, ChangeError> {
-        match self.transaction.query_controller(Request::Status, QUERY_TIMEOUT)? {
-            Reply::Status { status } => Ok(status),
-            other => Err(reply_error(other)),
-        }
     }
 
     pub(super) fn directories(&self) -> &Directories {

@@ -3,9 +3,9 @@
 use super::cluster::{ClusterClient, poll_until_ok};
 use super::proposal::Proposal;
 use super::transition::Transition;
-use hearth_config::{Config, NodeListChange};
-use hearth_control::{CONFIG_BYTES_MAX, ChangeError, ConfigFiles, FileCheck, GroupHealth};
-use hearth_types::{GroupSpec, NodeName};
+use hearth_config::NodeListChange;
+use hearth_control::{CONFIG_BYTES_MAX, ChangeError, ConfigFiles, FileCheck};
+use hearth_types::NodeName;
 use std::time::Duration;
 
 /// The time for which a change waits for the verdict on the previous one.
@@ -115,24 +115,13 @@ pub(super) fn check_removal(cluster: &ClusterClient<'_>, node: &NodeName) -> Res
     Ok(())
 }
 
-/// Keeps a change from ending the verification of the previous one, unless it will itself be verified for each group that is still
-/// changing. `old` is the previous configuration, or `None` if the new one will not be verified.
-pub(super) fn require_earlier_change_watched(
-    cluster: &ClusterClient<'_>,
-    old: Option<&Config>,
-    new: &Config,
-) -> Result<(), ChangeError> {
-    fn group<'a>(config: &'a Config, id: &str) -> Option<&'a GroupSpec> {
-        config.resources.groups.iter().find(|group| group.id.as_str() == id)
-    }
-    let is_watched = || {
-        let status = cluster.status()?;
-        let mut changing = status.groups.iter().filter(|view| view.health == Some(GroupHealth::Changing));
-        let is_edited = old.is_some_and(|old| changing.all(|view| group(old, &view.id) != group(new, &view.id)));
+/// Waits until the previous change is kept or reverted. A version without a fallback would end its verification.
+pub(super) fn await_earlier_verdict(cluster: &ClusterClient<'_>) -> Result<(), ChangeError> {
+    let has_verdict = || {
         let error =
             ChangeError::failed("the previous change is still being verified, and could not be undone after this one");
         let error = error.help("wait until its groups have started, run `hearth rollback`, or add --no-revert");
-        Ok(if is_edited || !cluster.reopen()?.history.is_verifying { Ok(()) } else { Err(error) })
+        Ok(if cluster.reopen()?.history.is_verifying { Err(error) } else { Ok(()) })
     };
-    poll_until_ok(VERDICT_TIMEOUT, is_watched)?
+    poll_until_ok(VERDICT_TIMEOUT, has_verdict)?
 }

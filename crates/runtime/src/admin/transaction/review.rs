@@ -2,7 +2,7 @@
 
 use super::cluster::ClusterClient;
 use super::guards::{
-    check_transition, reject_risky_change, require_earlier_change_watched, require_nodes_accept, validate_files,
+    await_earlier_verdict, check_transition, reject_risky_change, require_nodes_accept, validate_files,
 };
 use super::proposal::{Proposal, ProposalKind};
 use super::transition::{Transition, node_changes, plan_transition, require_matching_settings};
@@ -127,12 +127,9 @@ impl ReviewedChange {
         let is_guarded = !options.force && !options.no_revert;
         let wants_revert = is_guarded && old.as_ref().is_none_or(|old| config_digests(old).1 != config_digests(new).1);
         self.may_revert = wants_revert && !has_other_steps && history.can_revert;
-        if history.is_verifying && is_guarded && !matches!(kind, ProposalKind::Rollback(_)) {
-            require_earlier_change_watched(
-                cluster,
-                old.as_ref().filter(|_| self.may_revert && transition.is_none()),
-                new,
-            )?;
+        let ends_verification = history.is_verifying && (!self.may_revert || transition.is_some());
+        if ends_verification && is_guarded && !matches!(kind, ProposalKind::Rollback(_)) {
+            await_earlier_verdict(cluster)?;
         }
 
         self.review.is_irreversible = wants_revert && !self.may_revert;

@@ -4,7 +4,7 @@ use crate::stories::crm_cluster::layout;
 use hearth_control::Request;
 use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::{Layout, address, group, ms, script};
-use hearth_sim::{Act, FeatureAct, Simulator, Site, timeline};
+use hearth_sim::{Act, FeatureAct, Rng, Simulator, Site, timeline};
 use hearth_types::Timestamp;
 
 const WORKING_CRM: &str =
@@ -89,6 +89,33 @@ fn a_harmful_change_is_reverted_whichever_node_fails_meanwhile() {
         }
     }
     assert!(reverts > 100, "only {reverts} changes were committed and reverted");
+}
+
+/// Harm: a change during the verification of another one, or a crash between them, loses the last working version.
+#[test]
+fn drawn_changes_from_several_nodes_leave_the_group_running() {
+    let mail = "primitive mail ocf:heartbeat:Dummy\n";
+    let texts = [format!("{WORKING_CRM}{mail}"), BROKEN_CRM.to_owned(), format!("{BROKEN_CRM}{mail}")];
+    for seed in 0..100 {
+        let mut layout = layout(WORKING_CRM, NODE_COUNT);
+        let variants = texts.each_ref().map(|text| layout.add_crm(text));
+        let (mut world, mut rng) = (Simulator::with_healthy_cluster(layout, seed, None), Rng::new(seed, "changes"));
+        world.run(ms(3000));
+        for node in 0..NODE_COUNT {
+            world.act(&Act::Agent { node, resource: "wbe".into(), fault: Some(AgentFault::FailStart) });
+        }
+
+        for _ in 0..3 {
+            world.act(&Act::Feature(rng.index(NODE_COUNT), FeatureAct::Apply(*rng.pick(&variants))));
+            let longest = *rng.pick(&[30, 300, 3000]);
+            world.run(ms(rng.below(longest)));
+        }
+        world.act(&Act::PowerCycle(rng.index(NODE_COUNT)));
+        world.run(ms(20_000));
+
+        assert_served(&world, &format!("seed {seed}"));
+        assert!(world.site.hosts.iter().all(|host| host.variant == world.site.hosts[0].variant), "seed {seed}");
+    }
 }
 
 /// Harm: a start that fails only at its timeout, such as that of a mistyped check, is retried on one node after the
