@@ -276,6 +276,9 @@ pub struct FileCheck {
     /// A message for each running group that the new constraints would not allow on any online node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stranded: Vec<String>,
+    /// The files on disk, if they were edited without changing their meaning.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub equivalent_files: Option<alloc::boxed::Box<ConfigFiles>>,
     /// The way in which an edited script fails here, although the present one works.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broken_script: Option<String>,

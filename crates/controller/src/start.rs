@@ -2,7 +2,7 @@
 
 use crate::Severity;
 use crate::admin::node_list::NodeListChanges;
-use crate::admin::old_protocol::crm_file::RewriteState;
+use crate::admin::old_protocol::RewriteState;
 use crate::agreement::Agreement;
 use crate::cluster::node_list::founding_nodes;
 use crate::cluster::replica::Replica;

@@ -44,7 +44,7 @@ impl Simulator {
         let latest = history.versions.last();
         let next = latest.map_or(1, |latest| latest.number + 1);
         let may_revert = history.can_revert && history.is_current && self.site.layout.reverts_bad_changes;
-        if history.is_verifying && (!may_revert || variant == running || self.site.hosts[node].installation.is_some()) {
+        if history.is_verifying && (!may_revert || variant == running) {
             return self.add_to_timeline("apply is refused during a verification");
         }
         let is_saved = latest.and_then(|latest| self.site.versions.get(&latest.id)) == Some(&running);

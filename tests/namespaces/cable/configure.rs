@@ -122,9 +122,14 @@ fn group_may_be_stopped_to_make_way_for_another() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn each_node_keeps_its_own_fence_device() {
-    let testbed = Testbed::new_pair(ConfigFiles { crm: Some(VIP_CRM.into()), ..ConfigFiles::default() }, ECHO_PORT);
-    let device =
-        |node| format!("primitive switch stonith:/bin/true params pcmk_host_list=\"a b\" password=secret-of-{node}\n");
+    let scripts = vec![("fence_mock".into(), "#!/bin/sh\n".into())];
+    let testbed =
+        Testbed::new_pair(ConfigFiles { crm: Some(VIP_CRM.into()), scripts, ..ConfigFiles::default() }, ECHO_PORT);
+    let device = |node| {
+        format!(
+            "primitive switch stonith:/mnt/ha.d/resource.d/fence_mock params pcmk_host_list=\"a b\" password=secret-of-{node}\n"
+        )
+    };
     for node in ["a", "b"] {
         crate::apply::edit_config(&testbed, node, "resources.crm", |text| text + &device(node));
     }

@@ -11,7 +11,7 @@ const FAST_CHECK_CONFIG: &str = "monitor 100ms needs\nfall 2\nrise 2\n";
 const HEALTH_CHECK: &str = "test::!::-e::/mnt/ha.d/sick";
 const HOOK_SCRIPT: &str = "#!/bin/sh\necho \"$*\" >>/mnt/ha.d/calls\n[ ! -e /mnt/ha.d/broken ] || { rm /mnt/ha.d/broken; echo 'no such table' >&2; exit 3; }\n";
 
-fn new_pair(line: &str, ha_cf: &str) -> Testbed {
+pub fn new_pair(line: &str, ha_cf: &str) -> Testbed {
     let shipped = ["IProute", "IPrule", "shellfuncs"].map(|name| {
         let path = format!("{}/resources/heartbeat/{name}", env!("CARGO_MANIFEST_DIR"));
         (name.to_owned(), std::fs::read_to_string(path).unwrap())

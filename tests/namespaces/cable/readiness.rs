@@ -150,8 +150,8 @@ fn a_node_does_not_test_a_resource_that_it_must_leave_alone() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_backup_that_lacks_the_network_of_a_gateway_is_not_ready() {
-    let haresources = "a name::shop 10.77.0.50/24/eth0 IProute::192.0.2.0/24::via::198.51.100.1\n".into();
-    let testbed = Testbed::new_pair(ConfigFiles { haresources, ..ConfigFiles::default() }, ECHO_PORT);
+    let testbed =
+        crate::node_checks::new_pair("name::shop 10.77.0.50/24/eth0 IProute::192.0.2.0/24::via::198.51.100.1", "");
     ["a", "b"].into_iter().for_each(|node| run_on(&testbed, node, "ip route add 198.51.100.1 dev eth0"));
     let testbed = testbed.start_all();
     assert_command(&testbed, "drill --dry-run", 0, "shop on b");

@@ -6,7 +6,7 @@ use crate::effects::{Effects, refused};
 use crate::lease::Lease;
 use crate::requests::{CommandGoal, CommandProposal, Requests};
 use crate::{Output, Severity};
-use hearth_cib::{Capability, ClusterState, Entry, RevertTarget};
+use hearth_cib::{Capability, ClusterState, Entry, RevertTarget, VerificationStage};
 use hearth_control::{History, Reply};
 use hearth_types::{ConfigVersion, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -70,11 +70,18 @@ pub(crate) fn commit_version_request(
     may_revert: bool,
 ) -> Result<CommandProposal, Reply> {
     require_history_version(cluster)?;
+    let open = cluster.cluster_state().and_then(|state| state.versions.verification.as_ref());
+    // The resources of the earlier change would be mistaken for those of this one, which then would not be verified.
+    if may_revert && open.is_some_and(|open| open.stage != VerificationStage::InEffect) {
+        return Err(Reply::Conflict);
+    }
+
     let request = requests.next_request(cluster);
     let goal = CommandGoal::Message(format!("Version {} was submitted.", version.number));
     // The fallback is the last version that was verified.
-    let open = cluster.cluster_state().and_then(|state| state.versions.verification.as_ref()?.fallback.clone());
-    let inherited = open.filter(|fallback| matches!(fallback, RevertTarget::BeforeVersion { .. }));
+    let inherited = open
+        .and_then(|open| open.fallback.clone())
+        .filter(|fallback| matches!(fallback, RevertTarget::BeforeVersion { .. }));
     let fallback =
         may_revert.then(|| inherited.unwrap_or(RevertTarget::BeforeVersion { number: version.number, id: version.id }));
     Ok(CommandProposal::new(

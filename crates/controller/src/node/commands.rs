@@ -5,7 +5,7 @@ use crate::Severity;
 use crate::admin::maintenance::maintenance_request;
 use crate::admin::move_groups::resolve_move;
 use crate::admin::node_list::{parse_node_change, reply_if_already_listed};
-use crate::admin::old_protocol::crm_file::{RewriteCommand, leaves_resources_to_dc};
+use crate::admin::old_protocol::{RewriteCommand, leaves_resources_to_dc};
 use crate::admin::overrides::{override_request, resource_command, standby_command};
 use crate::admin::release::release_request;
 use crate::admin::review::ReloadPrecedence;

@@ -10,7 +10,7 @@ mod replication;
 
 use crate::admin::merge::MergeState;
 use crate::admin::node_list::NodeListChanges;
-use crate::admin::old_protocol::crm_file::RewriteState;
+use crate::admin::old_protocol::RewriteState;
 use crate::admin::review::ReloadPrecedence;
 use crate::admin::versions::{VersionInstaller, report_install_failure};
 use crate::agreement::Agreement;

@@ -1,7 +1,7 @@
 //! A read-only view of all components of a node's controller, from which reports are built.
 
 use crate::admin::node_list::NodeListChanges;
-use crate::admin::old_protocol::crm_file::RewriteState;
+use crate::admin::old_protocol::RewriteState;
 use crate::agreement::Agreement;
 use crate::cluster::Cluster;
 use crate::dc::Dc;

@@ -333,6 +333,8 @@ fn apply_edit(
         ConfigEdit::Check(files) | ConfigEdit::Version { files, .. } => {
             let has_edits = edit::has_edits(&dirs, &on_disk, &running.sources);
             check.overwrites_edits = has_edits && on_disk != *files;
+            check.equivalent_files =
+                (has_edits && require_unedited(running).is_ok()).then(|| Box::new(on_disk.clone()));
             *sources = Sources { authkeys: running.sources.authkeys.clone(), ..with_files(sources, files) };
             let (files, is_kept) =
                 (files.clone(), has_edits && matches!(edit, ConfigEdit::Version { keeps_edits: true, .. }));

@@ -107,7 +107,8 @@ pub(super) fn check_removal(cluster: &ClusterClient<'_>, node: &NodeName) -> Res
     let proposal =
         Proposal::from_node_list(cluster, &NodeListChange::Remove { node: node.clone(), addresses: Vec::new() })?;
     for name in cluster.online_nodes().filter(|name| *name != node.as_str()) {
-        if cluster.check_on(name, &proposal.files)?.overwrites_edits && name != cluster.history.local {
+        let check = cluster.check_on(name, &proposal.files)?;
+        if check.overwrites_edits && check.equivalent_files.is_none() && name != cluster.history.local {
             let text = format!("the files on {name} have edits that were never applied, and would be overwritten");
             return Err(ChangeError::refused(text).help("nothing was changed; apply or undo them first"));
         }

@@ -157,6 +157,7 @@ impl<'a> VersionCommitter<'a> {
             .query_controller(Request::CommitVersion { version, may_revert: self.may_revert }, INSTALL_TIMEOUT)?
         {
             Reply::Done { .. } => {}
+            Reply::Conflict => return Err(overtaken_error()),
             other => return Err(reply_error(other)),
         }
 

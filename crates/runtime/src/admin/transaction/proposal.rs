@@ -105,10 +105,11 @@ impl Proposal {
 
         let mut own_files = vec![(local.clone(), files.clone())];
         for (node, running) in &current.running[1..] {
-            let own = edited(running.clone())?;
+            let check = cluster.check_on(node, running)?;
+            let own = edited(check.equivalent_files.map_or_else(|| running.clone(), |on_disk| *on_disk))?;
             files.set_variant(node, own.ha_cf.clone().unwrap_or_default(), None);
             // A node whose resources are outdated gets the local ones.
-            let has_own_resources = !own.has_same_resources(&files) && cluster.check_on(node, running)?.is_current;
+            let has_own_resources = !own.has_same_resources(&files) && check.is_current;
             own_files.push((node.clone(), if has_own_resources { own } else { files.clone() }));
         }
         for (node, latest) in current.offline.iter().zip(current.latest.iter().cycle()) {

@@ -54,6 +54,10 @@ fn describe_change(
     let history = cluster.history.clone();
     let mut checks = validate_files(cluster, &files)?;
     checks[0].1.overwrites_edits &= !includes_local_edits;
+    if matches!(kind, ProposalKind::NodeList | ProposalKind::Resources) {
+        // These proposals have kept each node's edited comments.
+        checks.iter_mut().for_each(|(_, check)| check.overwrites_edits &= check.equivalent_files.is_none());
+    }
     let config = cluster.parse_as(&history.local, &files);
     let config = config.ok_or_else(|| ChangeError::refused("the files have errors; `hearth check` shows them"))?;
 

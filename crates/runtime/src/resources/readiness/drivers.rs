@@ -7,6 +7,7 @@ use hearth_agents::script::Scripts;
 use hearth_config::{Config, is_built_in};
 use hearth_net::NetworkSnapshot;
 use hearth_types::output::to_single_line;
+use hearth_types::resource::check::HealthCheck;
 use hearth_types::{AddressSpec, GroupSpec, ReadinessError, ResourceId, ResourceKind, ResourceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -90,7 +91,10 @@ pub fn find_unready_resources(
     let tests = async {
         let members =
             config.permitted_groups().flat_map(|group| members_to_test(config, group, host.context(&scripts, false)));
-        for (spec, context) in members.filter(|(spec, _)| is_selected(spec) && !missing.contains(&spec.id)) {
+        for (spec, mut context) in members.filter(|(spec, _)| is_selected(spec) && !missing.contains(&spec.id)) {
+            // The missing program of a check is far more often mistyped than provided by a script.
+            context.follows_script &=
+                !(spec.is_check() && matches!(HealthCheck::parse(&spec.args), Ok(HealthCheck::Command { .. })));
             if let Err(ReadinessError::Failed(reason)) = context.test_resource(&spec).await {
                 failures.insert(spec.id, to_single_line(&crate::secrets::mask_external(&reason)));
             }

@@ -3,7 +3,7 @@
 //! Every listed node checks that it could change and reload its file, and the change is made only if all of them can. A node that
 //! dies in between restarts with the list in its own file, and repeating the command completes the change.
 
-use crate::admin::node_list::{NodeChangePhase, NodeListChanges, NodeListCommand, node_change_reply};
+use super::{NodeChangePhase, NodeListChanges, NodeListCommand, node_change_reply};
 use crate::agreement::message::{NodeListRequest, NodeListResult, PeerMessage};
 use crate::agreement::{Agreement, RETRY_INTERVAL};
 use crate::cluster::Cluster;

@@ -1,7 +1,8 @@
 //! The controller's part of `hearth node add` and `hearth node remove`: it validates the change, and shuts down a node that is
 //! being removed. The files are changed afterwards, and the cluster state follows once all of them agree.
 
-use crate::admin::old_protocol::node_list::wait_for_cluster_state;
+mod old_protocol;
+
 use crate::agreement::message::{NodeListRequest, NodeListResult, PeerMessage};
 use crate::agreement::{Agreement, RETRY_INTERVAL};
 use crate::cluster::Cluster;
@@ -11,6 +12,7 @@ use hearth_cib::{ClusterState, MemberState};
 use hearth_config::{HeartbeatPath, NodeListChange};
 use hearth_control::{Reply, Request};
 use hearth_types::{Incarnation, NodeName, Timestamp};
+use old_protocol::wait_for_cluster_state;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -46,14 +48,14 @@ pub(crate) struct NodeListCommand {
     #[serde(rename = "by")]
     requester: String,
     #[serde(rename = "since")]
-    pub started_at: Timestamp,
-    pub change: NodeListChange,
-    pub phase: NodeChangePhase,
-    pub phase_since: Timestamp,
+    started_at: Timestamp,
+    change: NodeListChange,
+    phase: NodeChangePhase,
+    phase_since: Timestamp,
     #[serde(rename = "said")]
-    pub responses: BTreeMap<NodeName, NodeListResult>,
+    responses: BTreeMap<NodeName, NodeListResult>,
     #[serde(rename = "asked_at")]
-    pub sent_at: Timestamp,
+    sent_at: Timestamp,
     /// The incarnation of the node being removed that has shut down.
     #[serde(rename = "left")]
     departed_incarnation: Option<Incarnation>,
@@ -66,17 +68,17 @@ pub(crate) struct NodeListCommand {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct NodeListChanges {
     #[serde(rename = "order")]
-    pub command: Option<NodeListCommand>,
+    command: Option<NodeListCommand>,
     #[serde(rename = "number")]
-    pub command_number: u64,
+    command_number: u64,
     /// The newest request for the local files: its sender, the request, the driver's task id, and the result.
     #[serde(rename = "asked")]
-    pub request: Option<(NodeName, NodeListRequest, u64, Option<NodeListResult>)>,
+    request: Option<(NodeName, NodeListRequest, u64, Option<NodeListResult>)>,
     #[serde(rename = "tasks")]
-    pub last_task_id: u64,
+    last_task_id: u64,
     /// The tasks to pass to the driver: the id, the change, and whether to commit it.
     #[serde(rename = "wanted")]
-    pub pending_tasks: Vec<(u64, NodeListChange, bool)>,
+    pending_tasks: Vec<(u64, NodeListChange, bool)>,
 }
 
 impl NodeListChanges {
