@@ -1,8 +1,9 @@
 //! After any command, the groups that were running still are, or the command has been undone (R-JOIN-7).
 
 use crate::apply::{SERVER_SCRIPT, assert_undisturbed, edit_config, read_config, run_hearth, start_with_server};
-use crate::testbed::{ADDRESS_LINE, ECHO_PORT, Testbed};
+use crate::testbed::{ADDRESS_LINE, ECHO_PORT, TIMEOUT, Testbed};
 use hearth_lab::{ConfigFiles, now};
+use std::time::Duration;
 
 /// Starts a pair whose server takes `seconds` to fail with a bad argument.
 fn start_with_slow_failure(seconds: u32) -> Testbed {
@@ -103,7 +104,11 @@ fn the_first_node_of_a_pair_accepts_commands() {
         Testbed::new_pair(ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() }, ECHO_PORT);
     testbed.cluster.start("a").unwrap();
     testbed.wait_until_served_by("a", now());
-    testbed.wait_for_status("a", "the newest protocol is in use", |status| status.protocol_version >= Some(7));
+    let timeout = Duration::from_secs(15) + TIMEOUT;
+    testbed
+        .cluster
+        .wait_for_status("a", timeout, "the newest protocol is in use", |status| status.protocol_version >= Some(7))
+        .unwrap();
     assert!(run_hearth(&testbed, "a", &["resource", "stop", "10.77.0.50"], 0).contains("when the nodes meet"));
     testbed.run_command("a", &["resource", "start", "10.77.0.50"]);
     testbed.cluster.start("b").unwrap();

@@ -11,10 +11,12 @@ use hearth_display::clock::format_duration_ms;
 use hearth_display::{OutputStyle, Page, Tone};
 use serde_json::json;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The time in which a node must finish its tests. It outlasts the daemon's own limit for a peer.
 const TEST_TIMEOUT: Duration = Duration::from_secs(70);
+/// The time that the nodes get to learn that a group has started. Until then they have nothing to test.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The results of one node, or the reason why it has run no tests.
 type NodeResults<'a> = (&'a NodeView, Result<Vec<GroupReadiness>, String>);
@@ -27,9 +29,21 @@ pub(super) fn run(
     json: bool,
     style: &OutputStyle,
 ) -> Result<Exit, CliError> {
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     let mut results: Vec<NodeResults<'_>> = Vec::new();
     for node in status.nodes.iter().filter(|node| !node.witness) {
         let mut tested = test_node(socket, node)?;
+        let runs_elsewhere = |group: &GroupView| {
+            group.state == hearth_control::RunState::Started
+                && group.node.as_ref().is_some_and(|owner| *owner != node.name)
+        };
+        while tested.as_ref().is_ok_and(Vec::is_empty)
+            && status.groups.iter().any(runs_elsewhere)
+            && Instant::now() < deadline
+        {
+            std::thread::sleep(Duration::from_millis(100));
+            tested = test_node(socket, node)?;
+        }
         if let Ok(tested) = &mut tested {
             tested.retain(|result| group.is_none_or(|group| group.id == result.group));
             tested.iter_mut().for_each(|result| add_failed_starts(status, node, result));

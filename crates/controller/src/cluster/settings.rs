@@ -109,6 +109,11 @@ impl Cluster {
     /// has no tiebreaker.
     pub(crate) fn decode_permit(&self, permit: PermitKind) -> PermitKind {
         let is_substitute = permit == PermitKind::Tiebreaker && !self.has_tiebreaker();
-        if is_substitute && !self.supports_fenced_permit() { PermitKind::Fenced } else { permit }
+        // Only a founder raises the version while it holds a permit.
+        if is_substitute && (!self.supports_fenced_permit() || self.is_lone_founder()) {
+            PermitKind::Fenced
+        } else {
+            permit
+        }
     }
 }

@@ -211,6 +211,11 @@ impl Cluster {
         self.replica.write_counter_at_start() > 0 && node.is_none_or(|node| node.generation.0 > 1)
     }
 
+    /// Returns true if the cluster has other nodes, but none of them has ever been a member.
+    pub(super) fn is_lone_founder(&self) -> bool {
+        self.state_with_pending().is_some_and(|state| state.nodes_deciding_version().count() < state.nodes.len())
+    }
+
     /// Returns when the delay before the next version upgrade ends.
     pub(crate) fn version_upgrade_deadline(&self) -> Option<Timestamp> {
         self.wire_versions.upgradable_since.map(|since| since + VERSION_UPGRADE_DELAY)
@@ -372,6 +377,8 @@ impl Cluster {
         // using.
         let must_wait = version > RELEASED_WIRE_VERSION.max(self.replica.retained_wire_version().unwrap_or(0))
             && self.may_have_been_upgraded();
+        // A founder's first starts must not wait for these writes.
+        let must_wait = must_wait || self.is_lone_founder();
         if must_wait && now < since + VERSION_UPGRADE_DELAY {
             self.wire_versions.upgradable_since = Some(since);
             return;
