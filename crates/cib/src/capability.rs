@@ -1,4 +1,4 @@
-//! What each wire version allows. An older daemon could not read a newer entry, or would apply it differently (R-WIRE-6).
+//! Lists the capabilities of each wire version. An older daemon could not read a newer entry, or would apply it differently (R-WIRE-6).
 
 use crate::{ClusterState, Rejection};
 

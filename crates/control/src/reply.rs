@@ -61,7 +61,7 @@ pub enum Reply {
     },
     /// A change has been reviewed or installed.
     Change {
-        /// Its files and its effects.
+        /// The files and effects of the change.
         review: Box<crate::ChangeReview>,
     },
     /// A change was refused, or has failed.

@@ -89,7 +89,7 @@ impl Transaction {
     }
 
     /// Adds the files that `hearth reload` has loaded to the history, after the `previous` ones if the cluster was running those.
-    /// That needs a quorum, so a failure is ignored. The next change then saves the missing version.
+    /// A version needs a quorum, so a failure is ignored. The next change then saves the missing version.
     pub(crate) fn record_reload(&self, previous: Option<ConfigFiles>) {
         let _ = install::save_reloaded_files(self, previous);
     }
