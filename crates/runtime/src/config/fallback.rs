@@ -22,7 +22,7 @@ pub(crate) fn save_loaded_files(dirs: &Directories, sources: &Sources) {
     let write =
         || files::replace_atomically(&path, vault::encrypt(&dirs.state, &serde_json::to_string(&loaded)?)?.as_bytes());
     if read_saved_files(dirs).as_ref() != Some(&loaded) && write().is_err() {
-        // Older texts may have heartbeat paths on which this node would no longer reach its peers.
+        // An outdated copy could name heartbeat paths that do not reach the peers.
         let _ = std::fs::remove_file(path);
     }
 }
