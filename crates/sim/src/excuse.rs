@@ -283,7 +283,8 @@ fn update_majority_excuses(excuses: &mut Excuses, site: &Site) {
     if layout.unfenced_majority && excuses.out_of_contact_since.is_some_and(is_long) {
         excuses.allows_two_scripts = true;
         // File systems wait for as long as the lost node's kernel answers.
-        excuses.allows_two_mounts |= is_split || powered().any(|node| !site.hosts[node].is_kernel_running());
+        excuses.allows_two_mounts |=
+            is_split || powered().any(|node| powered().any(|other| other != node && !site.can_probe(node, other)));
     }
 }
 
@@ -348,7 +349,7 @@ fn update_pair_excuses(excuses: &mut Excuses, site: &Site) {
     let permitted = has_weak_permit && !layout.powers_off_lost_nodes();
     excuses.allows_two_scripts |= (absent && permitted) || excuses.allows_two_addresses;
     // File systems wait for as long as the lost node's kernel answers.
-    let is_unreachable = !together || !a.is_kernel_running() || !b.is_kernel_running();
+    let is_unreachable = !together || !site.can_probe(0, 1);
     excuses.allows_two_mounts |=
         (absent && permitted && is_unreachable && !layout.tiebreaker_disk) || excuses.allows_two_addresses;
 }

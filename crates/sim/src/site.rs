@@ -221,6 +221,12 @@ impl Site {
         self.reaches(from, to, link) && self.mutant != Some(Mutant::IgnoresProbeResponses)
     }
 
+    /// Returns true if the kernels of two nodes can answer each other's probes. A response returns on the link of its probe.
+    pub(crate) fn can_probe(&self, first: usize, second: usize) -> bool {
+        let mut networks = (0..self.layout.links.len()).filter(|link| self.layout.links[*link] == LinkKind::Network);
+        networks.any(|link| self.reaches(first, second, link) && self.reaches(second, first, link))
+    }
+
     /// Returns true if a link physically carries packets in one direction, regardless of the daemons.
     pub fn reaches(&self, from: usize, to: usize, link: usize) -> bool {
         let (sender, receiver) = (&self.hosts[from], &self.hosts[to]);

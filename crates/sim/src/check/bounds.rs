@@ -89,7 +89,7 @@ impl Checker for BoundsChecker {
     fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         match observation {
             Observation::Act(Act::Thaw(_) | Act::Resume(_)) => self.thawed_at = Some(site.now),
-            Observation::Outputs { node, count, writes } => {
+            Observation::Outputs { node, count, has_write } => {
                 let is_backlog = self.thawed_at == Some(site.now);
                 let inputs = if is_backlog { 0 } else { count_in_second(&mut self.inputs, site.now, *node) };
                 let nodes = site.hosts.len() as u32;
@@ -106,7 +106,7 @@ impl Checker for BoundsChecker {
                     reporter.report(format!("{count} outputs of one input on {}", site.name(*node)));
                 }
 
-                for _ in 0..*writes {
+                if *has_write {
                     let writes = count_in_second(&mut self.writes, site.now, *node);
                     let limit = WRITES_PER_SECOND_MAX.max(FOUNDING_WRITES + WRITES_PER_ITEM * (nodes + groups));
                     if should_report_excess(writes, limit) {

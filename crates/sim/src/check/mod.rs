@@ -100,8 +100,8 @@ pub enum Observation<'a> {
         node: usize,
         /// The number of outputs.
         count: usize,
-        /// The number of those outputs that are writes.
-        writes: usize,
+        /// True if any of those outputs is a write. The driver performs all writes of an input as one.
+        has_write: bool,
     },
     /// A daemon was woken by its own deadline.
     Deadline {

@@ -102,14 +102,13 @@ impl Simulator {
     /// Executes the outputs of one loop iteration.
     fn execute_outputs(&mut self, node: usize, out: &mut Vec<Output>) {
         let count = out.len();
-        let writes = out.iter().filter(|output| matches!(output, Output::Persist { .. })).count();
-        if writes > 0 {
+        let last_write = out.iter().rposition(|output| matches!(output, Output::Persist { .. }));
+        if last_write.is_some() {
             self.note_wire_version(node);
         }
 
         // The events and commands of one iteration are simultaneous. Put the events first, so that the checkers learn
         // the reason before they see the action.
-        let last_write = out.iter().rposition(|output| matches!(output, Output::Persist { .. }));
         let after_last_write = last_write.map_or(0, |index| index + 1);
         out[after_last_write..].sort_by_key(|output| !matches!(output, Output::Event(_)));
         for output in out.drain(..) {
@@ -137,7 +136,7 @@ impl Simulator {
         if self.site.mutant == Some(Mutant::DeadlineSpins) && node == 0 && self.violations.is_empty() {
             self.site.hosts[node].deadline = Some(self.site.now);
         }
-        self.observe(&Observation::Outputs { node, count, writes });
+        self.observe(&Observation::Outputs { node, count, has_write: last_write.is_some() });
     }
 
     /// Queues a write, executes an output, or holds the output back until the pending writes are durable.

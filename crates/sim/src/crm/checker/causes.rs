@@ -231,9 +231,10 @@ impl JournalChecker {
             return false;
         };
 
-        // A group leaves its node as a whole, beginning with its last member.
+        // A group leaves its node as a whole, beginning with its last member. The instances of a clone with notifications
+        // are withdrawn together, but each stop waits for the notifications of the others.
         let is_of_group = |other: &&RecordedStop| {
-            other.instance.node == stop.instance.node
+            (other.instance.node == stop.instance.node || unit.clone.is_some_and(|clone| clone.notify))
                 && unit.members.iter().any(|member| member.name == other.instance.name)
         };
         let began_at = activity.stops.iter().find(is_of_group).map_or(stop.at, |first| first.at);

@@ -22,6 +22,10 @@ fn no_fixed_race_is_lost_again() {
         assert_seeds_pass(RACES, |plan| CrmPlan { seed, ..plan });
     }
     let moving_primary = (124_442, "a group makes room for one that then follows a moving primary to another node");
+    let queued_stops = (4_500_019_584, "the checker does not know that stops queue behind each other's notifications");
+    assert_seeds_pass(&[queued_stops], |plan| CrmPlan { seed: plan.seed + (7 << 32), ..plan });
+    let shared_writes = (4_500_014_114, "the checker counts the writes of one input separately");
+    assert_seeds_pass(&[shared_writes], |plan| CrmPlan { seed: plan.seed + (4 << 32), ..plan });
     for seed in [moving_primary.0, 2, 3] {
         assert_seeds_pass(&[moving_primary], |plan| CrmPlan { seed, ..without_features(plan) });
     }

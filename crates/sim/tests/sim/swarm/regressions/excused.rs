@@ -338,3 +338,17 @@ fn a_start_that_times_out_after_its_daemon_died_need_not_count_as_a_failure() {
          run 702920us",
     );
 }
+
+#[test]
+fn a_frozen_owner_is_unreachable_if_no_link_carries_both_directions() {
+    assert_passes(
+        4_600_010_962,
+        "start a
+         start b
+         run 156250us
+         cut b a 1
+         cut a b 0
+         freeze b
+         run 937548us",
+    );
+}
