@@ -282,6 +282,13 @@ impl Cluster {
             return None;
         }
 
+        if self.is_lone_founder() && self.unanimous_version_support(newest).is_some() {
+            return Some(format!(
+                "This node has founded the cluster alone, and will switch to protocol version {newest} within {} s.",
+                VERSION_UPGRADE_DELAY.as_secs()
+            ));
+        }
+
         let others = self.cluster_state()?.nodes.keys().filter(|name| **name != self.local);
         let mut missing = others.filter(|name| {
             self.member_newest_version(name).is_none_or(|peer_max_version| peer_max_version <= version_in_use)
