@@ -91,6 +91,12 @@ impl ClusterState {
         })
     }
 
+    /// Returns true if a group is running, is on its way to a node, or was running before the change that is being verified.
+    pub fn is_expected_to_run(&self, group: &GroupSpec) -> bool {
+        let is_watched = |verification: &ChangeVerification| verification.watches(self, group);
+        self.is_running(group) || self.is_moving(group) || self.versions.verification.as_ref().is_some_and(is_watched)
+    }
+
     /// Begins to verify the change that the same batch has committed.
     pub(crate) fn begin_verification(&mut self, fallback: &RevertTarget) -> Result<(), Rejection> {
         self.require(Capability::Verification)?;
@@ -191,12 +197,15 @@ impl ClusterState {
         }
     }
 
-    /// Returns true if a group has a node, or is leaving one, and none of its members has failed to start.
+    /// Returns true if a group has a node or is leaving one, and has not failed to start on the node that it has.
     fn is_moving(&self, group: &GroupSpec) -> bool {
-        let is_active = group.resources.iter().any(|member| self.active_nodes(&member.id).next().is_some());
-        let is_member = |id: &ResourceId| group.resources.iter().any(|member| member.id == *id);
-        let has_failed = self.failures.keys().any(|(id, _, action)| *action == OpAction::Start && is_member(id));
-        (is_active || self.assignments.contains_key(&group.id)) && !has_failed
+        match self.assignments.get(&group.id) {
+            Some(assignment) => group
+                .resources
+                .iter()
+                .all(|member| self.failure_count(&member.id, &assignment.node, OpAction::Start) == 0),
+            None => group.resources.iter().any(|member| self.active_nodes(&member.id).next().is_some()),
+        }
     }
 
     fn version_before(&self, number: u64, id: u64) -> Option<&ConfigVersion> {

@@ -325,6 +325,9 @@ pub struct History {
     pub offline: Vec<String>,
     /// Whether the cluster runs the resources of this node's files.
     pub is_current: bool,
+    /// True if, in addition, this node has installed the latest version.
+    #[serde(default)]
+    pub is_in_effect: bool,
     /// True if the cluster uses this node's resource configuration, and every resource that was removed from it has
     /// stopped.
     pub is_settled: bool,
@@ -341,6 +344,12 @@ pub struct History {
 }
 
 impl History {
+    /// Returns the online nodes, the local one first.
+    pub fn online_nodes(&self) -> impl Iterator<Item = &str> {
+        let peers = self.online.iter().filter(|node| **node != self.local);
+        [&self.local].into_iter().chain(peers).map(String::as_str)
+    }
+
     /// Returns the version with this number.
     ///
     /// # Errors

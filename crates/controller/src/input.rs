@@ -357,6 +357,12 @@ pub enum Input {
         /// The results, in the order in which the operations finished.
         results: Vec<OpResult>,
     },
+    /// The driver has nothing left to do for an [`Output::InstallVersion`]. Any [`Input::Installed`] for that version precedes
+    /// this input.
+    InstallFinished {
+        /// The id of the version.
+        id: u64,
+    },
 }
 
 /// The carrier state of a network interface.

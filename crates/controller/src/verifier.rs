@@ -1,5 +1,6 @@
 //! Decides on the DC whether a configuration change is kept or reverted (R-JOIN-7).
 
+use crate::admin::versions::VersionInstaller;
 use crate::cluster::Cluster;
 use crate::report::health::root_cause_group;
 use crate::report::view::ReportContext;
@@ -59,6 +60,7 @@ impl ChangeVerifier {
     pub(crate) fn advance_verification(
         old: Option<ChangeVerifier>,
         view: &ReportContext<'_>,
+        installer: &VersionInstaller,
         now: Timestamp,
     ) -> (Option<ChangeVerifier>, Option<Entry>) {
         let Some(state) = view.cluster.cluster_state() else { return (None, None) };
@@ -83,7 +85,13 @@ impl ChangeVerifier {
         }
 
         timers.next_check_at = now + EVALUATION_INTERVAL;
-        let is_in_effect = stage == VerificationStage::InEffect;
+        // A version that repeats the running resources causes no entry that would advance the stage.
+        let is_repetition = state.crm_file.is_none() && installer.is_in_effect(view.cluster, state);
+        let is_in_effect = match stage {
+            VerificationStage::Installing => is_repetition,
+            VerificationStage::InEffect => true,
+            VerificationStage::Reverting => false,
+        };
         // Until an owner has reported a restart, its group seems to be running with the new definition.
         let outcome = if is_in_effect && timers.is_confirmed {
             evaluate_groups(view, state, verification)
@@ -110,7 +118,7 @@ impl ChangeVerifier {
                 harm
             }
             ChangeOutcome::Running => None,
-            _ if is_overdue => None,
+            _ if is_overdue || (stage == VerificationStage::Reverting && is_repetition) => None,
             _ => return (Some(timers), None),
         };
 

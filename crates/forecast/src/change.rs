@@ -23,7 +23,7 @@ pub fn groups_stranded_by(state: &ClusterState, view: &LiveView, config: &Config
     let mut next = state.clone();
     let configure = Entry::Configure { model: config.resources.clone(), digest: !state.digest, nodes };
     if state.assignments.values().any(|assignment| is_standby(&assignment.node))
-        || next.apply(next.applied.next(), &configure).is_err()
+        || next.apply(next.applied.next(), &state.with_kept_assignments(configure)).is_err()
     {
         return Vec::new();
     }

@@ -109,6 +109,7 @@ impl Simulator {
             self.add_to_timeline(format!("{} installs files {variant}", self.site.name(node)));
             self.load_variant(node, variant, ReloadPrecedence::Over(base_digest));
         }
+        self.feed_input(node, Input::InstallFinished { id: version.id });
     }
 
     /// Returns true if the driver of `node` gets a response from the driver of `other`.

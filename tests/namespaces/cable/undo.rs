@@ -1,8 +1,10 @@
 //! After any command, the groups that were running still are, or the command has been undone (R-JOIN-7).
 
 use crate::apply::{SERVER_SCRIPT, assert_undisturbed, edit_config, read_config, run_hearth, start_with_server};
-use crate::testbed::{ADDRESS_LINE, ECHO_PORT, TIMEOUT, Testbed};
+use crate::testbed::{ADDRESS_LINE, ECHO_PORT, TIMEOUT, Testbed, programs};
 use hearth_lab::{ConfigFiles, now};
+use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 /// Starts a pair whose server takes `seconds` to fail with a bad argument.
@@ -69,6 +71,42 @@ fn an_edited_script_is_tried_before_it_is_copied() {
     assert_eq!(["a", "b"].map(|node| read_config(&testbed, node, "resource.d/server")), [SERVER_SCRIPT; 2]);
 }
 
+/// Harm: the backup node keeps the broken script of a reverted change, so the next failover fails.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_correction_of_a_rejected_script_reaches_every_node() {
+    let testbed = start_with_server();
+    let working = SERVER_SCRIPT.replace("/port", "/report");
+    for (script, code) in [(working.replace("start)", "start) exit 1;"), 2), (working.clone(), 0)] {
+        let path = testbed.cluster.lab.host_dir("a").join("ha.d/resource.d/report");
+        std::fs::write(&path, script).unwrap();
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+        edit_config(&testbed, "a", "haresources", |text| text.replace("::one", "::one report::daily"));
+        run_hearth(&testbed, "a", &["apply", "--yes"], code);
+    }
+    assert_eq!(read_config(&testbed, "b", "resource.d/report"), working);
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn stopping_the_last_node_is_confirmed_on_a_terminal_or_forced() {
+    let testbed = Testbed::start_with_address("");
+    testbed.run_command("a", &["node", "standby", "b"]);
+    let answer_no = |args: &[&str]| {
+        let terminal = nix::pty::openpty(None, None).unwrap();
+        let mut keyboard = std::fs::File::from(terminal.master);
+        keyboard.write_all(b"n\n").unwrap();
+        let mut command = testbed.cluster.lab.host("a").unwrap().command(programs().hearth);
+        command.args(args).stdin(terminal.slave).output().unwrap()
+    };
+
+    let declined = answer_no(&["stop"]);
+    assert_eq!(declined.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&declined.stdout).contains("No other node is ready"));
+    testbed.wait_until_served_by("a", now());
+    assert!(answer_no(&["stop", "--force"]).status.success());
+}
+
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_drain_is_undone_if_the_group_starts_nowhere_else() {
@@ -91,6 +129,9 @@ fn a_node_boots_although_its_files_have_errors() {
     };
     edit_config(&testbed, "b", "ha.cf", |text| text + "deadtime soon\n");
     await_note();
+    let status = testbed.cluster.status("a").unwrap();
+    let stored: Vec<_> = status.prefixed_attributes("b", "unusable-files").collect();
+    assert_eq!(stored, [("", "fallback")], "other releases read this attribute");
     testbed.run_command("b", &["stop"]);
     testbed.cluster.start("b").unwrap();
     await_note();

@@ -25,12 +25,6 @@ impl ClusterClient<'_> {
         }
     }
 
-    /// Returns the online nodes, the local one first.
-    pub(super) fn online_nodes(&self) -> impl Iterator<Item = &str> {
-        let History { local, online, .. } = &self.history;
-        [local].into_iter().chain(online.iter().filter(move |node| *node != local)).map(String::as_str)
-    }
-
     /// Runs a file operation on `node`. The outer error means that the request to the local daemon failed. The inner
     /// error is the failure that `node` reported.
     pub(super) fn try_run_on(

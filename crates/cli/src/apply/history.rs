@@ -24,7 +24,7 @@ pub(crate) fn show_history(socket: &Path, options: &HistoryOptions, style: &Outp
 }
 
 fn version_files(cluster: &ClusterClient<'_>, version: &ConfigVersion) -> Result<ConfigFiles, CliError> {
-    for node in cluster.online_nodes() {
+    for node in cluster.history.online_nodes() {
         if let Ok(FileResult::Fetched { files, .. }) = cluster.try_run_on(node, FileOperation::Fetch(version.id))? {
             return Ok(files);
         }

@@ -25,7 +25,7 @@ pub(crate) fn rotate_key(socket: &Path, KeyCommand::Rotate: &KeyCommand) -> Resu
     }
 
     let (mut used, mut encrypts) = (BTreeSet::new(), false);
-    for node in cluster.online_nodes() {
+    for node in cluster.history.online_nodes() {
         let FileResult::Keys { numbers, encrypts: is_encrypting } = cluster.run_on(node, FileOperation::ListKeys)?
         else {
             return Err(unexpected_response(node));
@@ -49,7 +49,7 @@ pub(crate) fn rotate_key(socket: &Path, KeyCommand::Rotate: &KeyCommand) -> Resu
         (KeyStep::RemoveOthers(number), NEW_KEY_TIMEOUT),
     ];
     for (step, timeout) in steps {
-        for node in cluster.online_nodes() {
+        for node in cluster.history.online_nodes() {
             let result =
                 poll_until_ok(timeout, || cluster.try_run_on(node, FileOperation::RotateKey(rotation, step.clone())))?;
             result.map_err(|reason| {

@@ -97,6 +97,7 @@ pub(crate) fn input(input: &Input) -> String {
         Input::WatchMembers(_) => "a hook has been removed".to_owned(),
         Input::HookFailed { text, .. } | Input::Condition { text, .. } => text.clone(),
         Input::Address(report) => format!("{report:?}"),
+        Input::InstallFinished { id } => format!("the version with the id {id} is installed"),
         Input::InstallFailed { number, reason } => format!("version {number} is not in effect: {reason}"),
         Input::ToPeer { node, payload } => format!("{} encrypted bytes for {node}", payload.len()),
         Input::NodeListChanged { id, result: Ok(_) } => format!("node list change {id} was validated or written"),

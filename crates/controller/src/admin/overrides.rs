@@ -73,7 +73,8 @@ pub(crate) fn standby_command(
     }
 
     let can_run_elsewhere = |group: &&GroupSpec| !group.is_instance() || !assigned.contains(&group.id);
-    let groups = state.running_groups().filter(can_run_elsewhere).map(|group| group.id.clone()).collect();
+    let expected = state.model.groups.iter().filter(|group| state.is_expected_to_run(group));
+    let groups = expected.filter(can_run_elsewhere).map(|group| group.id.clone()).collect();
     Ok(OverrideCommand { change: Override::Standby(node), groups, may_undo: !force })
 }
 

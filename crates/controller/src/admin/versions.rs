@@ -17,9 +17,22 @@ pub(crate) struct VersionInstaller {
     /// The id of the last version that was passed to the driver.
     #[serde(rename = "seen")]
     last_version_id: Option<u64>,
+    /// The id of the last version that the driver has installed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    installed_id: Option<u64>,
 }
 
 impl VersionInstaller {
+    pub(crate) fn finish_installation(&mut self, id: u64) {
+        self.installed_id = Some(id);
+    }
+
+    /// Returns true if this node has the files of the latest version, and the cluster is running their resources.
+    pub(crate) fn is_in_effect(&self, cluster: &Cluster, state: &ClusterState) -> bool {
+        let is_installed = |version: &ConfigVersion| self.installed_id == Some(version.id);
+        state.version_to_install(cluster.local()).is_none_or(is_installed) && state.digest == cluster.digest().1
+    }
+
     pub(crate) fn install_latest_version(&mut self, cluster: &Cluster, lease: &Lease, fx: &mut Effects) {
         // A saved state may name a version that the cluster has long replaced.
         let is_member = |state: &&ClusterState| lease.confirmed() && state.is_admitted(cluster.local());
@@ -43,7 +56,7 @@ pub(crate) fn require_history_version(cluster: &Cluster) -> Result<(), Reply> {
 }
 
 /// Returns the reply to `Request::History`.
-pub(crate) fn history_reply(cluster: &Cluster, state: &ClusterState) -> Reply {
+pub(crate) fn history_reply(cluster: &Cluster, installer: &VersionInstaller, state: &ClusterState) -> Reply {
     let is_online = |name: &&NodeName| *name == cluster.local() || cluster.is_live_member(state, name);
     let (online, offline): (Vec<&NodeName>, Vec<&NodeName>) = state.node_order.iter().partition(is_online);
     let names = |nodes: Vec<&NodeName>| nodes.into_iter().map(ToString::to_string).collect();
@@ -54,6 +67,7 @@ pub(crate) fn history_reply(cluster: &Cluster, state: &ClusterState) -> Reply {
         online: names(online),
         offline: names(offline),
         is_current,
+        is_in_effect: installer.is_in_effect(cluster, state),
         is_settled: is_current && !state.has_removed_resource_running(),
         can_revert: state.supports(Capability::Verification),
         is_verifying: state.versions.verification.is_some(),
@@ -70,10 +84,15 @@ pub(crate) fn commit_version_request(
     may_revert: bool,
 ) -> Result<CommandProposal, Reply> {
     require_history_version(cluster)?;
-    let open = cluster.cluster_state().and_then(|state| state.versions.verification.as_ref());
+    let versions = cluster.cluster_state().map(|state| &state.versions);
+    let open = versions.and_then(|versions| versions.verification.as_ref());
     // The resources of the earlier change would be mistaken for those of this one, which then would not be verified.
     if may_revert && open.is_some_and(|open| open.stage != VerificationStage::InEffect) {
-        return Err(Reply::Conflict);
+        if versions.and_then(|versions| versions.history.last()).is_some_and(|latest| latest.number >= version.number) {
+            return Err(Reply::Conflict);
+        }
+        let help = "see `hearth status`, and repeat this command in a minute, or add --no-revert";
+        return Err(refused("the previous change is still being installed".to_owned(), Some(help), false));
     }
 
     let request = requests.next_request(cluster);

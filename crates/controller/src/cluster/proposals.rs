@@ -16,12 +16,13 @@ impl Cluster {
     }
 
     /// Proposes an entry. Returns false if this node is not the DC.
-    pub(crate) fn propose(&mut self, entry: Entry) -> bool {
+    pub(crate) fn propose(&mut self, mut entry: Entry) -> bool {
         if !self.is_dc() {
             return false;
         }
         self.begin_proposals();
         if let Some(pending) = self.pending_state.as_mut() {
+            entry = pending.with_kept_assignments(entry);
             let index = pending.applied.next();
             // The pending state only lets the DC plan without waiting for consensus, so the error can be ignored. An
             // entry that is rejected here will be rejected again, and reported, when it is decided.

@@ -143,7 +143,7 @@ impl Node {
             None => writable_state(&self.cluster, &self.lease, &self.epoch)
                 .and_then(|state| require_history_version(&self.cluster).map(|()| state)),
         };
-        let reply = state.map_or_else(|refusal| refusal, |state| history_reply(&self.cluster, state));
+        let reply = state.map_or_else(|refusal| refusal, |state| history_reply(&self.cluster, &self.installer, state));
         self.fx.reply(token, reply, false);
     }
 

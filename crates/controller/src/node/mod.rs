@@ -245,6 +245,7 @@ impl Node {
             Input::Reconfigured(config) => self.reconfigure(now, *config, ReloadPrecedence::UnlessOutdated),
             Input::Installed { config, precedence } => self.reconfigure(now, *config, precedence),
             Input::InstallFailed { number, reason } => report_install_failure(cluster, fx, now, number, &reason),
+            Input::InstallFinished { id } => self.installer.finish_installation(id),
             Input::ToPeer { node, payload } => {
                 self.agreement.send_to(cluster, &node, &PeerMessage::Encrypted(payload));
             }

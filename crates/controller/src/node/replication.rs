@@ -213,7 +213,7 @@ impl Node {
         self.dc.propose_placement_ends(&mut self.cluster);
         self.dc.propose_plan(&mut self.cluster, &mut self.requests, &mut self.fencing, &mut self.fx);
 
-        let (verifier, verdict) = ChangeVerifier::advance_verification(verifier, &self.view(), now);
+        let (verifier, verdict) = ChangeVerifier::advance_verification(verifier, &self.view(), &self.installer, now);
         self.verifier = verifier;
         if let Some(entry) = verdict {
             self.cluster.propose(entry);

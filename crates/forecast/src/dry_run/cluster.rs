@@ -225,7 +225,8 @@ impl<'a> VirtualCluster<'a> {
         });
 
         let (model, nodes) = (config.resources.clone(), config.cluster.nodes.clone());
-        self.apply(&Entry::Configure { model, digest: hearth_config::config_digests(config).1, nodes })?;
+        let entry = Entry::Configure { model, digest: hearth_config::config_digests(config).1, nodes };
+        self.apply(&self.cluster_state.with_kept_assignments(entry))?;
         self.view.model = config.model.clone();
         self.assume_checks_pass();
         self.broadcast_configuration();

@@ -13,7 +13,7 @@ use hearth_wire::{Message, PacketErrorKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const LAST_CHECKED_KIND: usize = 52;
+const LAST_CHECKED_KIND: usize = 53;
 
 /// Returns the index of an input's kind in [`sample_inputs`]. A new kind must be added to both.
 fn kind_index(input: &Input) -> usize {
@@ -70,6 +70,7 @@ fn kind_index(input: &Input) -> usize {
         Input::OpsFinished { .. } => 49,
         Input::Readiness(_) => 50,
         Input::StartWaiting { .. } => 51,
+        Input::InstallFinished { .. } => 52,
     }
 }
 
@@ -210,7 +211,7 @@ fn device_kinds(text: String, request_number: u64, flag: bool) -> Vec<Input> {
 }
 
 /// The inputs of `hearth apply`, checks and hooks, which follow those of [`device_kinds`].
-fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 12] {
+fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 13] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
         Input::Installed { config: Box::new(config), precedence: hearth_controller::ReloadPrecedence::Over(number) },
@@ -240,6 +241,7 @@ fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input;
         },
         Input::Readiness([("web".into(), "no disk".into())].into()),
         Input::StartWaiting { resource: "check".into(), reason: Some("refused".into()) },
+        Input::InstallFinished { id: number },
     ]
 }
 
@@ -339,4 +341,10 @@ fn stored_readiness_results_keep_their_form() {
     {
         assert!(state.contains(field), "{field} is missing");
     }
+}
+
+#[test]
+fn the_stored_end_of_an_installation_keeps_its_form() {
+    let stored = include_str!("../../../../tests/cargo/stored/install-finished.json").trim_end();
+    assert!(matches!(serde_json::from_str(stored), Ok(Input::InstallFinished { id: 7 })));
 }

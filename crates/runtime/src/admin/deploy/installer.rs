@@ -27,6 +27,7 @@ impl DeployService {
     pub(crate) fn on_manual_change(&self) {
         let mut state = self.state();
         let Some(id) = state.install_error.take().and_then(|_| state.target_version.take()) else { return };
+        self.0.loop_sender.send_input(Input::InstallFinished { id });
         let this = self.clone();
         // If this cannot be written, the next daemon tries the version again.
         tokio::spawn(async move { this.with_store(move |store| store.set_installed(id)).await });
@@ -39,7 +40,12 @@ impl DeployService {
     async fn install_with_retries(self, version: ConfigVersion, base: u64, mut is_late: bool) {
         let mut pause = RETRY_DELAYS.0;
         while self.state().target_version == Some(version.id) {
-            let Err(error) = self.try_install(&version, base, is_late).await else { return };
+            let Err(error) = self.try_install(&version, base, is_late).await else {
+                if self.state().target_version == Some(version.id) {
+                    self.0.loop_sender.send_input(Input::InstallFinished { id: version.id });
+                }
+                return;
+            };
             let reason = format!("{error:#}");
             is_late = true;
 

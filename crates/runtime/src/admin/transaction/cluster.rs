@@ -37,11 +37,10 @@ impl ClusterClient<'_> {
     /// Opens a client for a change once the latest version has taken effect. A change that is based on older files would undo it.
     pub(super) fn open_settled(transaction: &Transaction) -> Result<ClusterClient<'_>, ChangeError> {
         let open = || {
-            let earlier = ClusterClient::open(transaction, true)?;
             let deploy = transaction.deploy.clone();
             transaction.wait_for(async move { deploy.wait_for_installation().await })?;
-            let is_current = earlier.reopen()?.history.is_current && earlier.history.is_current;
-            Ok(if is_current { Ok(earlier) } else { Err(earlier) })
+            let client = ClusterClient::open(transaction, true)?;
+            Ok(if client.history.is_in_effect { Ok(client) } else { Err(client) })
         };
         Ok(poll_until_ok(SETTLE_TIMEOUT, open)?.unwrap_or_else(|outdated| outdated))
     }
@@ -68,12 +67,6 @@ impl ClusterClient<'_> {
     pub(super) fn parse_as(&self, node: &str, files: &ConfigFiles) -> Option<Config> {
         let sources = with_files(&self.transaction.deploy.running_sources(), files);
         hearth_config::parse(&Sources { nodeinfo: Some(node.to_owned()), ..sources }, &self.environment()).config
-    }
-
-    /// Returns the online nodes, the local one first.
-    pub(super) fn online_nodes(&self) -> impl Iterator<Item = &str> {
-        let History { local, online, .. } = &self.history;
-        [local].into_iter().chain(online.iter().filter(move |node| *node != local)).map(String::as_str)
     }
 
     /// Runs a file operation on `node`. The outer error means that this daemon is stopping. The inner
@@ -103,7 +96,7 @@ impl ClusterClient<'_> {
 
     /// Returns the files that the online nodes are running, the local ones first, and what is known about the others.
     pub(super) fn current_files(&self) -> Result<ClusterFiles, ChangeError> {
-        let running = self.online_nodes().map(|node| Ok((node.to_owned(), self.running_files(node)?)));
+        let running = self.history.online_nodes().map(|node| Ok((node.to_owned(), self.running_files(node)?)));
         let offline = self.history.offline.clone();
         let latest = self.history.versions.last().filter(|_| !offline.is_empty());
         let latest = latest.map(|version| self.fetch_version(version)).transpose()?.flatten();
@@ -113,7 +106,7 @@ impl ClusterClient<'_> {
     /// Returns true if two versions give each online node the same ha.cf, and this node the same resources.
     pub(super) fn is_same_version(&self, a: &ConfigFiles, b: &ConfigFiles) -> bool {
         a.for_node(&self.history.local) == b.for_node(&self.history.local)
-            && self.online_nodes().all(|node| a.for_node(node).ha_cf == b.for_node(node).ha_cf)
+            && self.history.online_nodes().all(|node| a.for_node(node).ha_cf == b.for_node(node).ha_cf)
     }
 
     pub(super) fn check_on(&self, node: &str, files: &ConfigFiles) -> Result<FileCheck, ChangeError> {
@@ -126,12 +119,12 @@ impl ClusterClient<'_> {
 
     /// Checks `files` on every online node.
     pub(super) fn check_files(&self, files: &ConfigFiles) -> Result<Vec<(String, FileCheck)>, ChangeError> {
-        self.online_nodes().map(|node| Ok((node.to_owned(), self.check_on(node, files)?))).collect()
+        self.history.online_nodes().map(|node| Ok((node.to_owned(), self.check_on(node, files)?))).collect()
     }
 
     /// Returns the files of a version from the first node that has them.
     pub(super) fn fetch_version(&self, version: &ConfigVersion) -> Result<Option<ConfigFiles>, ChangeError> {
-        for node in self.online_nodes() {
+        for node in self.history.online_nodes() {
             if let Ok(FileResult::Fetched { files, .. }) = self.try_run_on(node, FileOperation::Fetch(version.id))? {
                 return Ok(Some(files));
             }

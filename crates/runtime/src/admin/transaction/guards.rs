@@ -101,12 +101,12 @@ pub(super) fn check_transition(
 /// Refuses to shut a node down for its removal if the files could not be changed afterwards. The controller refuses a node that is
 /// unknown or local.
 pub(super) fn check_removal(cluster: &ClusterClient<'_>, node: &NodeName) -> Result<(), ChangeError> {
-    if !cluster.online_nodes().skip(1).any(|name| name == node.as_str()) {
+    if !cluster.history.online_nodes().skip(1).any(|name| name == node.as_str()) {
         return Ok(());
     }
     let proposal =
         Proposal::from_node_list(cluster, &NodeListChange::Remove { node: node.clone(), addresses: Vec::new() })?;
-    for name in cluster.online_nodes().filter(|name| *name != node.as_str()) {
+    for name in cluster.history.online_nodes().filter(|name| *name != node.as_str()) {
         let check = cluster.check_on(name, &proposal.files)?;
         if check.overwrites_edits && check.equivalent_files.is_none() && name != cluster.history.local {
             let text = format!("the files on {name} have edits that were never applied, and would be overwritten");

@@ -126,6 +126,7 @@ impl<'a> VersionCommitter<'a> {
 
     fn store_on_nodes(&self, id: u64, files: &ConfigFiles) -> Result<(), ChangeError> {
         self.cluster
+            .history
             .online_nodes()
             .try_for_each(|node| self.cluster.run_on(node, FileOperation::Store(id, files.clone())).map(drop))
     }
@@ -166,7 +167,11 @@ impl<'a> VersionCommitter<'a> {
         }
 
         self.latest_version = number;
-        cluster.online_nodes().filter(|_| kind.is_installed()).try_for_each(|node| self.await_installed(node, id))
+        cluster
+            .history
+            .online_nodes()
+            .filter(|_| kind.is_installed())
+            .try_for_each(|node| self.await_installed(node, id))
     }
 
     fn await_installed(&self, node: &str, id: u64) -> Result<(), ChangeError> {

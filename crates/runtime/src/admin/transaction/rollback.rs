@@ -29,7 +29,7 @@ fn files_to_restore(
     version: &ConfigVersion,
 ) -> Result<ConfigFiles, ChangeError> {
     let local = cluster.history.local.as_str();
-    let author = cluster.online_nodes().find(|node| *node == version.node.as_str()).unwrap_or(local);
+    let author = cluster.history.online_nodes().find(|node| *node == version.node.as_str()).unwrap_or(local);
     let missing = || ChangeError::failed(format!("no online node has the files of version {}", version.number));
     Ok(current
         .distribute(&cluster.fetch_version(version)?.ok_or_else(missing)?.for_node(author), author)

@@ -23,7 +23,7 @@ pub(super) struct NodeChange<'a> {
 /// Parses the old and the new files of the online nodes, the local ones first. Omits files that this node cannot parse.
 pub(super) fn node_changes<'a>(cluster: &'a ClusterClient<'_>, old_and_new: [&ConfigFiles; 2]) -> Vec<NodeChange<'a>> {
     let mut changes: Vec<NodeChange<'a>> = Vec::new();
-    for node in cluster.online_nodes() {
+    for node in cluster.history.online_nodes() {
         let [old, new] = old_and_new.map(|files| files.for_node(node));
         let texts = [&old, &new].map(|files| files.ha_cf.clone().unwrap_or_default());
         if let Some(same) = changes.iter_mut().find(|change| change.texts == texts) {

@@ -165,7 +165,10 @@ pub(crate) fn write_missing_files(directories: &Directories, files: &ConfigFiles
 /// matches the version `files`, its digest becomes the baseline. Otherwise the first digest that was recorded is kept.
 pub(crate) fn update_baseline(directories: &Directories, files: &ConfigFiles) -> std::io::Result<()> {
     let store = VersionStore::new(&directories.state);
-    let (old, mut new) = (store.baseline(), BTreeMap::new());
+    let old = store.baseline();
+    // The script of a reverted change stays on all nodes. Its correction must count as an edit, or the others would keep theirs.
+    let mut new = old.clone();
+    new.retain(|path, _| directories.config.join(path).exists());
     for path in find_referenced_files(&directories.config, files) {
         let Some(local) = read_referenced_file(&directories.config, &path) else { continue };
         let is_installed = files.referenced.get(&path).is_some_and(|file| file.hex == local.hex);

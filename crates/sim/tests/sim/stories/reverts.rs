@@ -5,7 +5,7 @@ use hearth_control::Request;
 use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::{Act, FeatureAct, Rng, Simulator, Site, timeline};
-use hearth_types::Timestamp;
+use hearth_types::{ResourceSpec, Timestamp};
 
 const WORKING_CRM: &str =
     "primitive disk ocf:heartbeat:Dummy\nprimitive web ocf:heartbeat:Dummy\ngroup shop disk web\n";
@@ -91,31 +91,113 @@ fn a_harmful_change_is_reverted_whichever_node_fails_meanwhile() {
     assert!(reverts > 100, "only {reverts} changes were committed and reverted");
 }
 
-/// Harm: a change during the verification of another one, or a crash between them, loses the last working version.
+fn is_verifying(site: &Site) -> bool {
+    let mut states = site.hosts.iter().filter_map(|host| host.controller.as_ref()?.cluster_state());
+    states.any(|state| state.versions.verification.is_some())
+}
+
+/// Harm: a change or command during the verification of another one, or a crash between them, loses the last working version, or
+/// leaves a verification open that refuses every further change.
 #[test]
-fn drawn_changes_from_several_nodes_leave_the_group_running() {
+fn drawn_changes_and_commands_from_several_nodes_leave_the_group_running() {
     let mail = "primitive mail ocf:heartbeat:Dummy\n";
     let texts = [format!("{WORKING_CRM}{mail}"), BROKEN_CRM.to_owned(), format!("{BROKEN_CRM}{mail}")];
-    for seed in 0..100 {
+    for seed in crate::seeds::seeds(0..100) {
         let mut layout = layout(WORKING_CRM, NODE_COUNT);
         let variants = texts.each_ref().map(|text| layout.add_crm(text));
         let (mut world, mut rng) = (Simulator::with_healthy_cluster(layout, seed, None), Rng::new(seed, "changes"));
         world.run(ms(3000));
+
+        // In every third cluster, the group could not start on a backup node either.
+        let owner = world.site.running_on(&"web".into())[0];
         for node in 0..NODE_COUNT {
-            world.act(&Act::Agent { node, resource: "wbe".into(), fault: Some(AgentFault::FailStart) });
+            let broken = ["wbe"].into_iter().chain((seed % 3 == 0 && node != owner).then_some("web"));
+            broken.for_each(|name| {
+                world.act(&Act::Agent { node, resource: name.into(), fault: Some(AgentFault::FailStart) })
+            });
         }
 
-        for _ in 0..3 {
-            world.act(&Act::Feature(rng.index(NODE_COUNT), FeatureAct::Apply(*rng.pick(&variants))));
+        let (crash_step, victim) = (rng.index(4), rng.index(NODE_COUNT));
+        for step in 0..4 {
+            let (node, target) = (rng.index(NODE_COUNT), rng.index(NODE_COUNT));
+            match rng.below(6) {
+                0 if node != victim => world.act(&Act::Feature(node, FeatureAct::NodeStandby(target, true))),
+                1 => world.act(&Act::Feature(node, FeatureAct::Move("shop".into(), target))),
+                _ => world.act(&Act::Feature(node, FeatureAct::Apply(*rng.pick(&variants)))),
+            }
             let longest = *rng.pick(&[30, 300, 3000]);
             world.run(ms(rng.below(longest)));
+            if step == crash_step {
+                world.act(&Act::PowerCycle(victim));
+            }
         }
-        world.act(&Act::PowerCycle(rng.index(NODE_COUNT)));
         world.run(ms(20_000));
 
         assert_served(&world, &format!("seed {seed}"));
         assert!(world.site.hosts.iter().all(|host| host.variant == world.site.hosts[0].variant), "seed {seed}");
+        assert!(!is_verifying(&world.site), "seed {seed}");
     }
+}
+
+/// Harm: the cluster waits for resources that it has already, and refuses every other change meanwhile.
+#[test]
+fn a_version_that_repeats_the_running_resources_is_verified() {
+    let mut world = Simulator::with_healthy_cluster(layout(WORKING_CRM, NODE_COUNT), 1, None);
+    world.act(&Act::Feature(0, FeatureAct::Apply(0)));
+    world.run(ms(1000));
+
+    let state = world.site.hosts[0].controller.as_ref().and_then(|controller| controller.cluster_state()).unwrap();
+    let mut version = state.versions.history.last().unwrap().clone();
+    version.number += 1;
+    world.request(1, Request::CommitVersion { version, may_revert: true });
+    assert!(world.run_until(world.site.now + ms(1000), is_verifying));
+    assert!(world.run_until(world.site.now + ms(2000), |site| !is_verifying(site)));
+}
+
+/// Harm: a mistyped address stops the database before it in its group, and the group ends up on another node.
+#[test]
+fn an_edited_address_disturbs_no_earlier_member() {
+    let good = "primitive db ocf:heartbeat:Dummy\nprimitive web IPaddr2 params ip=10.0.0.7\ngroup shop db web\n\
+        location home shop 50: a\nrsc_defaults resource-stickiness=100\n";
+    let mut layout = layout(good, NODE_COUNT);
+    let edited = layout.add_crm(&good.replace("10.0.0.7", "10.0.0.8"));
+    let mut world = Simulator::with_healthy_cluster(layout, 1, None);
+    for act in [Act::Stop(0), Act::Start(0)] {
+        world.act(&act);
+        world.run(ms(5000));
+    }
+
+    let (owner, since) = (world.site.running_on(&"db".into()), world.site.now);
+    assert_ne!(owner, [0]);
+    world.act(&Act::Feature(1, FeatureAct::Apply(edited)));
+    let is_disturbed = world.run_until(since + ms(5000), |site| site.running_on(&"db".into()) != owner);
+    assert!(!is_disturbed, "{}", timeline::format_events(&world.site, since, false));
+    let address = world.site.hosts[owner[0]].kernel.running[&"web".into()].spec.address().unwrap().ip;
+    assert_eq!(address.to_string(), "10.0.0.8");
+}
+
+/// Harm: a rejected edit of a group's only member moves the group to its preferred node.
+#[test]
+fn a_replaced_group_returns_to_the_node_where_it_was() {
+    let mut layout = Layout::new(2);
+    layout.variants = ["good", "typo"]
+        .map(|argument| ResourceSpec { agent: "web".into(), ..script(&format!("web::{argument}")) })
+        .map(|service| vec![group(&["a"], vec![service])])
+        .into();
+    let mut world = Simulator::with_healthy_cluster(layout, 1, None);
+    for act in [Act::Stop(0), Act::Start(0)] {
+        world.act(&act);
+        world.run(ms(5000));
+    }
+    assert_eq!(world.site.running_on(&"web::good".into()), [1]);
+
+    for node in 0..2 {
+        world.act(&Act::Agent { node, resource: "web::typo".into(), fault: Some(AgentFault::FailStart) });
+    }
+    world.act(&Act::Feature(0, FeatureAct::Apply(1)));
+    world.run(ms(5000));
+    assert!(was_reverted(&world.site));
+    assert_eq!(world.site.running_on(&"web::good".into()), [1]);
 }
 
 /// Harm: a start that fails only at its timeout, such as that of a mistyped check, is retried on one node after the
