@@ -102,9 +102,11 @@ impl Solver<'_> {
     /// Returns the nearest pending stops among the mandatory dependents of an instance.
     ///
     /// The search continues through dependents that are not active. The chain would otherwise end at an address that was
-    /// removed early, or at a resource that has died.
+    /// removed early, or at a resource that has died. That includes a restart on another node whose stop has ended: its node
+    /// waits for the stops behind it, and the planner must see the same waits to find a cycle.
     pub(crate) fn dependent_stops(&self, slot: usize) -> Vec<DependentStop> {
         let (origin, node) = (self.resource_of(slot), &self.slots[slot].instance.node);
+        let has_stopped = |slot: usize| self.has_ended(ActionRef { slot, action: Action::Stop });
         let (mut found, mut seen, mut stack) = (Vec::new(), BTreeSet::new(), vec![self.slots[slot].resource]);
         while let Some(index) = stack.pop() {
             let resource = &self.topology.resources[index];
@@ -123,8 +125,9 @@ impl Solver<'_> {
                     is_forced: self.slots[slot].loss.is_some(),
                     is_member,
                 }));
-                let is_covered =
-                    other.is_some_and(|other| self.slots[other].loss.is_some() || self.is_stop_expected(other));
+                let is_covered = other.is_some_and(|other| {
+                    (self.slots[other].loss.is_some() || self.is_stop_expected(other)) && !has_stopped(other)
+                });
                 stack.extend((!is_covered && seen.insert(*member)).then_some(*member));
             }
 
@@ -149,7 +152,8 @@ impl Solver<'_> {
                     if other.instance.is_active() && !(is_role && other.instance.is_expendable) {
                         let is_forced = other.lost_needs.contains(&position);
                         found.extend(other.stop.as_ref().map(|_| DependentStop { slot, is_forced, is_member: false }));
-                        is_active |= self.is_local(slot) || self.topology.observer.is_none() || other.stop.is_some();
+                        let is_known = self.is_local(slot) || self.topology.observer.is_none() || other.stop.is_some();
+                        is_active |= is_known && !has_stopped(slot);
                     }
                 }
 

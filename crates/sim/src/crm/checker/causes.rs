@@ -302,7 +302,7 @@ impl JournalChecker {
                     first: (first.members[0].name.clone(), with.role),
                     then: (member.name.clone(), Role::Started),
                     kind: OrderKind::Mandatory,
-                    same_node: true,
+                    same_node: self.previous_design.constraints.contains(constraint),
                 }
             }));
         }

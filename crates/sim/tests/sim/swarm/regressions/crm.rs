@@ -154,6 +154,7 @@ const WITH_LOST_SCORES: &[(u64, &str)] = &[
     (4_300_009_697, "the checker assumes that the probe of a promoted role reveals a dead replica"),
     (4_500_019_135, "an election during `stop --all` makes the previous DC ignore the orders between nodes"),
     (4_500_019_424, "a resource leaves an indirect dependent that has failed earlier and becomes unmanaged"),
+    (5_000_000_289, "the checker expects a resource to stay up while its new primary is promoted on another node"),
     (910_285, "when the nodes shut down in quick succession, a stop overlaps a start that is ordered before it"),
 ];
 
@@ -186,5 +187,6 @@ const RACES: &[(u64, &str)] = &[
     (4_500_012_782, "after a blackout, a dependent moves to the primary that has started first, and returns"),
     (4_500_017_384, "a node stops an instance while the start that is ordered before it is undecided"),
     (4_500_019_805, "a node starts an instance while the assignment of its optional predecessor is undecided"),
+    (5_000_001_834, "a deadlock, because only the node sees that its stop waits for one behind a stopped dependent"),
     (4_800_000_369, "a dependent starts on the role of an unmanaged instance that is known to be dead"),
 ];
