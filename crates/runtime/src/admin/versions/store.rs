@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 /// The number of stored versions. This is twice as many as the history lists, because a version may be stored and then
 /// not committed.
@@ -17,10 +18,6 @@ const MAX_VERSIONS: usize = 64;
 /// The directory in which the versions are stored.
 #[derive(Clone, Debug)]
 pub(crate) struct VersionStore(PathBuf);
-
-fn create_private_dir(directory: &Path) -> io::Result<()> {
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
-}
 
 impl VersionStore {
     pub(crate) fn new(state: &Path) -> VersionStore {
@@ -38,8 +35,7 @@ impl VersionStore {
 
     /// Stores the files of a version, and removes the oldest versions.
     pub(crate) fn write_version(&self, id: u64, files: &ConfigFiles) -> io::Result<()> {
-        create_private_dir(&self.0)?;
-        replace_atomically(&self.path(id), &serde_json::to_vec(files)?)?;
+        write_file(&self.path(id), &serde_json::to_vec(files)?)?;
 
         let entries = std::fs::read_dir(&self.0)?.filter_map(Result::ok);
         let versions = entries.filter(|entry| entry.path().extension().is_some_and(|extension| extension == "json"));
@@ -47,7 +43,9 @@ impl VersionStore {
         let mut versions: Vec<_> = versions.map(|entry| (modified_at(&entry), entry.path())).collect();
         versions.sort();
         let surplus = versions.iter().rev().skip(MAX_VERSIONS).filter(|(_, path)| *path != self.path(id));
-        surplus.into_iter().try_for_each(|(_, path)| std::fs::remove_file(path))
+        // Another change may have removed it already, and the next one tries again.
+        surplus.for_each(|(_, path)| _ = std::fs::remove_file(path));
+        Ok(())
     }
 
     pub(crate) fn installed_id(&self) -> Option<u64> {
@@ -66,18 +64,16 @@ impl VersionStore {
     }
 
     pub(crate) fn set_baseline(&self, digests: &BTreeMap<String, String>) -> io::Result<()> {
-        create_private_dir(&self.0)?;
-        replace_atomically(&self.0.join("baseline"), &serde_json::to_vec(digests)?)
+        write_file(&self.0.join("baseline"), &serde_json::to_vec(digests)?)
     }
 
     pub(crate) fn set_installed(&self, id: u64) -> io::Result<()> {
-        create_private_dir(&self.0)?;
-        replace_atomically(&self.0.join("installed"), format!("{id:016x}\n").as_bytes())
+        write_file(&self.0.join("installed"), format!("{id:016x}\n").as_bytes())
     }
 
     /// Keeps a copy of a configuration file that is about to be overwritten.
     pub(crate) fn back_up_replaced(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        write_copy(&self.0.join("replaced").join(name), bytes)
+        write_file(&self.0.join("replaced").join(name), bytes)
     }
 
     /// Returns a referenced file as it was before any local edit.
@@ -89,13 +85,17 @@ impl VersionStore {
         if self.unedited_copy(name).as_deref() == Some(bytes) {
             Ok(())
         } else {
-            write_copy(&self.0.join("unedited").join(name), bytes)
+            write_file(&self.0.join("unedited").join(name), bytes)
         }
     }
 }
 
-fn write_copy(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    path.parent().map_or(Ok(()), create_private_dir)?;
+/// Replaces a file, and creates its private directory. Concurrent changes store the same version, and would otherwise rename each
+/// other's half-written copy.
+fn write_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    static WRITE_LOCK: Mutex<()> = Mutex::new(());
+    let _writing = WRITE_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    path.parent().map_or(Ok(()), |parent| std::fs::DirBuilder::new().recursive(true).mode(0o700).create(parent))?;
     replace_atomically(path, bytes)
 }
 
@@ -141,6 +141,19 @@ mod tests {
         let files = store.installed_files().unwrap();
         assert_eq!(files.for_node("b").crm.unwrap(), "# b\n");
         assert_eq!(files.referenced["resource.d/web"].owner, Some(("root".into(), "adm".into())));
+    }
+
+    /// Harm: one of two simultaneous commands fails, or leaves a truncated fallback.
+    #[test]
+    fn concurrent_changes_can_store_the_same_version() {
+        let state = tempfile::tempdir().unwrap();
+        let (store, files) = (VersionStore::new(state.path()), ConfigFiles::default());
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| (0..10).for_each(|_| store.write_version(1, &files).unwrap()));
+            }
+        });
+        assert_eq!(store.read_version(1), Some(files));
     }
 
     #[test]
