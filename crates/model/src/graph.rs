@@ -230,6 +230,7 @@ impl Graph {
         for (vertex, action, edge) in orders::compile_orders(model) {
             compiled.insert(&vertex, action, edge);
         }
+        compiled.observe_possible_cycles();
         Graph(Arc::new(compiled))
     }
 
@@ -368,6 +369,18 @@ impl CompiledGraph {
             match action {
                 Action::Start => edges.start.push(edge),
                 Action::Stop => edges.stop.push(edge),
+            }
+        }
+    }
+
+    /// Makes the nodes report the restarts of all ordered resources if any stop waits for a start. Such a wait can close a cycle
+    /// through the restarts on several nodes, and each node must see the whole cycle to break it.
+    fn observe_possible_cycles(&mut self) {
+        let roles = self.resources.values().flat_map(|resource| &resource.roles);
+        let mut stop_edges = roles.flat_map(|(edges, _)| &edges.stop);
+        if stop_edges.any(|edge| edge.action == Action::Start && edge.strength != EdgeStrength::Exclusive) {
+            for (edges, _) in self.resources.values_mut().flat_map(|resource| &mut resource.roles) {
+                edges.is_observed |= !edges.start.is_empty() || !edges.stop.is_empty();
             }
         }
     }

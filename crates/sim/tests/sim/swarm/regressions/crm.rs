@@ -155,6 +155,7 @@ const WITH_LOST_SCORES: &[(u64, &str)] = &[
     (4_500_019_135, "an election during `stop --all` makes the previous DC ignore the orders between nodes"),
     (4_500_019_424, "a resource leaves an indirect dependent that has failed earlier and becomes unmanaged"),
     (5_000_000_289, "the checker expects a resource to stay up while its new primary is promoted on another node"),
+    (5_000_002_629, "a deadlock, because a cycle of waits passes through a restart that its node does not report"),
     (910_285, "when the nodes shut down in quick succession, a stop overlaps a start that is ordered before it"),
 ];
 
