@@ -176,6 +176,10 @@ impl RewriteState {
     }
 
     fn write_agreed_text(&mut self, cluster: &Cluster, fx: &mut Effects) {
+        if cluster.cluster_state().is_some_and(|state| state.crm_file.is_none()) {
+            // Another change has replaced the last text, which may be loaded again later.
+            self.last_write = None;
+        }
         let Some(written) = newer_crm_file(cluster) else { return };
         if self.last_write.as_ref().is_some_and(|(digest, ..)| *digest == written.digest) {
             return;

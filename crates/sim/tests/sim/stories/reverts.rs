@@ -154,6 +154,22 @@ fn a_version_that_repeats_the_running_resources_is_verified() {
     assert!(world.run_until(world.site.now + ms(2000), |site| !is_verifying(site)));
 }
 
+/// Harm: a node takes the text for written, because it wrote the same one before the rollback.
+#[test]
+fn a_text_of_the_older_protocol_can_be_loaded_again_after_a_rollback() {
+    let text = WORKING_CRM.replace("web", "www");
+    let mut world = cluster_after_change(1, ChangeCommand::Configure, &text);
+    world.run(ms(3000));
+    world.act(&Act::Feature(0, FeatureAct::Apply(0)));
+    world.run(ms(3000));
+    assert!(world.site.hosts.iter().all(|host| host.variant == 0));
+
+    let before = hearth_config::crm_digest(WORKING_CRM);
+    world.request(1, Request::Rewrite { before, text, previous: None, force: false });
+    world.run(ms(3000));
+    assert!(world.site.hosts.iter().all(|host| host.variant == 1));
+}
+
 /// Harm: a mistyped address stops the database before it in its group, and the group ends up on another node.
 #[test]
 fn an_edited_address_disturbs_no_earlier_member() {
