@@ -152,7 +152,11 @@ impl Solver<'_> {
                     if other.instance.is_active() && !(is_role && other.instance.is_expendable) {
                         let is_forced = other.lost_needs.contains(&position);
                         found.extend(other.stop.as_ref().map(|_| DependentStop { slot, is_forced, is_member: false }));
-                        let is_known = self.is_local(slot) || self.topology.observer.is_none() || other.stop.is_some();
+                        // An executor cannot tell whether the planner will withdraw a dependent that has lost this need.
+                        let is_known = self.is_local(slot)
+                            || self.topology.observer.is_none()
+                            || other.stop.is_some()
+                            || (!is_forced && other.instance.presence == Presence::Online);
                         is_active |= is_known && !has_stopped(slot);
                     }
                 }
