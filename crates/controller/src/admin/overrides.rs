@@ -39,7 +39,11 @@ pub(crate) fn standby_command(
     force: bool,
 ) -> Result<OverrideCommand, Reply> {
     let node = name.map_or_else(|| Ok(cluster.local().clone()), |name| super::resolve_node_name(state, name))?;
-    if state.overrides.standby.contains_key(&node) == on {
+    let expected = || state.model.groups.iter().filter(|group| state.is_expected_to_run(group));
+    // An earlier drain may yet be undone, so a repeated command waits for the result too.
+    let is_draining =
+        on && (state.resources_active_on(&node).next().is_some() || expected().any(|group| !state.is_running(group)));
+    if state.overrides.standby.contains_key(&node) == on && !is_draining {
         return nothing_to_do(&format!("{node} is {} drained", if on { "already" } else { "not" }));
     }
     if !on {
@@ -73,8 +77,7 @@ pub(crate) fn standby_command(
     }
 
     let can_run_elsewhere = |group: &&GroupSpec| !group.is_instance() || !assigned.contains(&group.id);
-    let expected = state.model.groups.iter().filter(|group| state.is_expected_to_run(group));
-    let groups = expected.filter(can_run_elsewhere).map(|group| group.id.clone()).collect();
+    let groups = expected().filter(can_run_elsewhere).map(|group| group.id.clone()).collect();
     Ok(OverrideCommand { change: Override::Standby(node), groups, may_undo: !force })
 }
 

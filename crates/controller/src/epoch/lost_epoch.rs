@@ -14,7 +14,7 @@ use crate::epoch::split_brain::ContinuingPeer;
 use crate::epoch::survivor::{has_just_met_voters, sender_has_majority};
 use crate::lease::Lease;
 use crate::resources::Resources;
-use hearth_cib::{ClusterState, Entry, Voter};
+use hearth_cib::{ClusterState, Entry, MemberState, Voter};
 use hearth_ledger::EpochRelation;
 use hearth_types::{EpochName, NodeName, Timestamp};
 use hearth_wire::Heartbeat;
@@ -259,9 +259,15 @@ impl EpochState {
             let is_diverged = |epoch: &EpochName| {
                 epoch.number <= state.epoch.number && *epoch != state.epoch && !state.ancestors.contains(epoch)
             };
-            let reported_epochs = std::mem::take(&mut self.lost_epochs.reported_epochs);
+            // The reports are older than this epoch's decision to continue without a node. Acting on one would undo the
+            // operator's confirmation that the node is off.
+            let is_given_up = |name: &NodeName| {
+                let node = cluster.state_with_pending().and_then(|state| state.nodes.get(name));
+                node.is_some_and(|node| node.member == MemberState::Lost) && !cluster.members().is_alive(name)
+            };
+            let reported_epochs = std::mem::take(&mut self.lost_epochs.reported_epochs).into_iter();
             let diverged_nodes =
-                reported_epochs.into_iter().filter(|(_, epoch)| is_diverged(epoch)).map(|(name, _)| name);
+                reported_epochs.filter(|(name, epoch)| is_diverged(epoch) && !is_given_up(name)).map(|(name, _)| name);
             self.lost_epochs.diverged_nodes.extend(diverged_nodes);
         }
 

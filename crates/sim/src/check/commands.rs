@@ -24,6 +24,8 @@ pub struct CommandChecker {
     /// For each node, the time of the latest `hearth node online` that has ended a standby, and the node that confirmed it
     /// if that node was running alone.
     set_online_at: BTreeMap<usize, (Timestamp, Option<usize>)>,
+    /// For each node, the time at which a daemon last undid its drain. That counts like `hearth node online`.
+    undone_at: BTreeMap<usize, Timestamp>,
 }
 
 impl Checker for CommandChecker {
@@ -46,6 +48,9 @@ impl Checker for CommandChecker {
                     }
                     self.check_success(site, command, notes.is_empty(), reporter);
                 }
+            }
+            Observation::Event { event, .. } if event.name == "change-reverted" => {
+                self.undone_at.extend(site.layout.node(&event.subject).map(|target| (target, site.now)));
             }
             Observation::OpStarted { node, action: OpAction::Start, spec } => {
                 self.check_start(site, *node, spec, reporter)
@@ -154,7 +159,8 @@ impl CommandChecker {
         let ends_standby = |command: &OperatorCommand| {
             standby_target(site, command, false) == Some(node) && (command.at >= *since || !command.done)
         };
-        if site.commands.values().any(ends_standby) || site.excuses.state_was_lost || site.excuses.had_duplicate {
+        let has_ended = site.commands.values().any(ends_standby) || self.undone_at.get(&node) >= Some(since);
+        if has_ended || site.excuses.state_was_lost || site.excuses.had_duplicate {
             return;
         }
 

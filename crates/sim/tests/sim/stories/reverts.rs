@@ -1,7 +1,7 @@
 //! The cluster reverts a change that takes a running group down, whatever happens to the nodes meanwhile (R-JOIN-7).
 
 use crate::stories::crm_cluster::layout;
-use hearth_control::Request;
+use hearth_control::{Reply, Request};
 use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::{Act, FeatureAct, Rng, Simulator, Site, timeline};
@@ -137,6 +137,23 @@ fn drawn_changes_and_commands_from_several_nodes_leave_the_group_running() {
         assert!(world.site.hosts.iter().all(|host| host.variant == world.site.hosts[0].variant), "seed {seed}");
         assert!(!is_verifying(&world.site), "seed {seed}");
     }
+}
+
+/// Harm: a second operator is told that the node is drained, and reboots it while its groups are returning.
+#[test]
+fn a_repeated_drain_shares_the_result_of_the_first() {
+    let mut world = Simulator::with_healthy_cluster(layout(WORKING_CRM, 2), 1, None);
+    let owner = world.site.running_on(&"web".into())[0];
+    world.act(&Act::Agent { node: 1 - owner, resource: "web".into(), fault: Some(AgentFault::FailStart) });
+    let drain = Request::NodeStandby { node: Some(world.site.name(owner).into()), on: true, force: false, wait: true };
+    world.request(owner, drain.clone());
+    world.run(ms(50));
+
+    let token = world.request(1 - owner, drain);
+    world.run(ms(5000));
+    assert_served(&world, "after the undo");
+    let reply = &world.site.hosts[1 - owner].replies[&token];
+    assert!(matches!(reply, Reply::Failed { .. }), "{reply:?}");
 }
 
 /// Harm: the cluster waits for resources that it has already, and refuses every other change meanwhile.

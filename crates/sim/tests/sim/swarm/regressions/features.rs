@@ -230,3 +230,13 @@ fn a_moving_group_goes_to_a_healthy_node_and_not_to_one_whose_start_has_failed()
 fn an_outdated_withdrawal_restarts_nothing_when_the_peer_returns_without_its_state() {
     assert_passes(&draw_run(4_600_001_875, None));
 }
+
+#[test]
+fn an_epoch_that_a_node_reported_earlier_does_not_undo_its_confirmation() {
+    assert_passes(&draw_run(5_100_003_204, None));
+}
+
+#[test]
+fn one_of_two_overlapping_drains_may_be_undone_during_a_split() {
+    assert_passes(&draw_run(5_100_004_648, None));
+}
