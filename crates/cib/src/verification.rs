@@ -91,12 +91,6 @@ impl ClusterState {
         })
     }
 
-    /// Returns true if a group is running, is on its way to a node, or was running before the change that is being verified.
-    pub fn is_expected_to_run(&self, group: &GroupSpec) -> bool {
-        let is_watched = |verification: &ChangeVerification| verification.watches(self, group);
-        self.is_running(group) || self.is_moving(group) || self.versions.verification.as_ref().is_some_and(is_watched)
-    }
-
     /// Begins to verify the change that the same batch has committed.
     pub(crate) fn begin_verification(&mut self, fallback: &RevertTarget) -> Result<(), Rejection> {
         self.require(Capability::Verification)?;

@@ -6,6 +6,7 @@ use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::refused;
 use crate::requests::names::{NameTarget, resolve_name};
+use crate::requests::overrides::is_resource_changing;
 use crate::requests::{CommandGoal, CommandProposal, Requests, Undo};
 use crate::resources::addressing::{AnycastStatus, anycast_attribute};
 use hearth_cib::{Capability, ClusterState, Entry, Override};
@@ -39,11 +40,12 @@ pub(crate) fn standby_command(
     force: bool,
 ) -> Result<OverrideCommand, Reply> {
     let node = name.map_or_else(|| Ok(cluster.local().clone()), |name| super::resolve_node_name(state, name))?;
-    let expected = || state.model.groups.iter().filter(|group| state.is_expected_to_run(group));
     // An earlier drain may yet be undone, so a repeated command waits for the result too.
-    let is_draining =
-        on && (state.resources_active_on(&node).next().is_some() || expected().any(|group| !state.is_running(group)));
-    if state.overrides.standby.contains_key(&node) == on && !is_draining {
+    let is_draining = || {
+        let mut guarded = guarded_groups(cluster, state, &node);
+        on && (state.resources_active_on(&node).next().is_some() || guarded.any(|group| !state.is_running(group)))
+    };
+    if state.overrides.standby.contains_key(&node) == on && !is_draining() {
         return nothing_to_do(&format!("{node} is {} drained", if on { "already" } else { "not" }));
     }
     if !on {
@@ -77,8 +79,28 @@ pub(crate) fn standby_command(
     }
 
     let can_run_elsewhere = |group: &&GroupSpec| !group.is_instance() || !assigned.contains(&group.id);
-    let groups = expected().filter(can_run_elsewhere).map(|group| group.id.clone()).collect();
+    let groups =
+        guarded_groups(cluster, state, &node).filter(can_run_elsewhere).map(|group| group.id.clone()).collect();
     Ok(OverrideCommand { change: Override::Standby(node), groups, may_undo: !force })
+}
+
+/// Returns the groups that a drain of `node` must not leave down. Those are the running groups, and those that a change, a move or
+/// an earlier drain has interrupted, or that `node` is starting.
+fn guarded_groups<'a>(
+    cluster: &'a Cluster,
+    state: &'a ClusterState,
+    node: &'a NodeName,
+) -> impl Iterator<Item = &'a GroupSpec> {
+    state.model.groups.iter().filter(move |group| {
+        let is_moving = state.placements.contains_key(&group.id) || state.overrides.standby.contains_key(node);
+        let is_changing = |member: &ResourceSpec| {
+            let mut nodes = state.active_nodes(&member.id).filter(|other| is_moving || *other == node);
+            nodes.any(|other| is_resource_changing(cluster, state, &member.id, other))
+        };
+        state.is_running(group)
+            || state.versions.verification.as_ref().is_some_and(|verification| verification.watches(state, group))
+            || group.resources.iter().any(is_changing)
+    })
 }
 
 /// Returns an anycast address that `node` is serving, and that no other node will keep serving.

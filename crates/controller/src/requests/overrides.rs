@@ -162,7 +162,7 @@ pub(super) fn absent_peer_note(cluster: &Cluster, state: &ClusterState, change: 
 }
 
 /// Returns true if a node is still working on a resource.
-fn is_resource_changing(cluster: &Cluster, state: &ClusterState, id: &ResourceId, node: &NodeName) -> bool {
+pub(crate) fn is_resource_changing(cluster: &Cluster, state: &ClusterState, id: &ResourceId, node: &NodeName) -> bool {
     let Some((group, _)) = state.model.resource(id).filter(|_| state.is_admitted(node)) else { return false };
     let is_wanted = state.assignment_for(id, node).is_some();
     let is_stuck = |member: &ResourceSpec| {

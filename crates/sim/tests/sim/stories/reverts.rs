@@ -156,6 +156,22 @@ fn a_repeated_drain_shares_the_result_of_the_first() {
     assert!(matches!(reply, Reply::Failed { .. }), "{reply:?}");
 }
 
+/// Harm: no node can be drained while an unrelated group is down.
+#[test]
+fn a_drain_is_not_blamed_for_a_group_that_was_down_before() {
+    let mut layout = Layout::new(NODE_COUNT);
+    layout.variants = vec![vec![group(&["a"], vec![script("web")]), group(&["b"], vec![script("mail")])]];
+    let mut world = Simulator::with_healthy_cluster(layout, 1, None);
+    // Without fencing, mail cannot fail over.
+    world.act(&Act::PowerOff(1));
+    world.run(ms(3000));
+
+    let token = world.request(0, Request::NodeStandby { node: None, on: true, force: false, wait: true });
+    world.run(ms(3000));
+    let reply = &world.site.hosts[0].replies[&token];
+    assert!(matches!(reply, Reply::Done { .. }), "{reply:?}");
+}
+
 /// Harm: the cluster waits for resources that it has already, and refuses every other change meanwhile.
 #[test]
 fn a_version_that_repeats_the_running_resources_is_verified() {
