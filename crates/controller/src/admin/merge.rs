@@ -52,10 +52,10 @@ impl MergeState {
         self.peer_stamps.remove(peer);
     }
 
-    /// Handles an entry that the cluster state has accepted.
+    /// Handles an entry that the cluster state has accepted. The DC may have appended assignments to a merge.
     pub(crate) fn on_applied(&mut self, entry: &Entry) {
         if let Some(proposal) =
-            self.proposal.as_mut().filter(|proposal| proposal.merge.entries == entry.flatten_batch())
+            self.proposal.as_mut().filter(|proposal| entry.flatten_batch().starts_with(&proposal.merge.entries))
         {
             proposal.is_applied = true;
         }

@@ -321,6 +321,18 @@ fn a_change_of_resources_crm_that_only_one_side_has_made_reaches_both_files() {
     });
 }
 
+/// Harm: the node does not recognise its merge once the DC has appended an assignment, and reports none of its results.
+#[test]
+fn the_merge_of_an_edited_address_is_reported() {
+    let texts = ["10.0.0.7", "10.0.0.8"].map(|ip| format!("primitive web IPaddr2 params ip={ip}\n"));
+    let mut cluster =
+        TestCluster::with_layout(2, Vec::new(), |layout| _ = texts.each_ref().map(|text| layout.add_crm(text)));
+    cluster.start_all();
+    cluster.run(ms(3000));
+    Separation::Shutdown.play(&mut cluster, A, &|cluster, node| apply_variant(cluster, node, 1), &|_, _| {});
+    assert!(cluster.has_event(A, "changes-merged"), "{}", cluster.report());
+}
+
 #[test]
 fn of_two_versions_one_is_set_aside_and_the_status_says_so() {
     for_each_separation(|separation, first| {
