@@ -139,7 +139,7 @@ fn drawn_changes_and_commands_from_several_nodes_leave_the_group_running() {
     }
 }
 
-/// Harm: a second operator is told that the node is drained, and reboots it while its groups are returning.
+/// Harm: the second command succeeds at once, and its operator reboots the node while the groups are returning to it.
 #[test]
 fn a_repeated_drain_shares_the_result_of_the_first() {
     let mut world = Simulator::with_healthy_cluster(layout(WORKING_CRM, 2), 1, None);
