@@ -127,7 +127,10 @@ impl PlacementContext<'_> {
             // Blame the restrictions of the resources that now run less, and first those of the predecessors. If they have none,
             // blame that of a resource to which a constraint ties them. Otherwise the cause is a node's capacity, and the last
             // violated restriction is blamed.
-            let reduced: BTreeSet<usize> = units_running_less(&unrestricted, &placements).collect();
+            let mut reduced: BTreeSet<usize> = units_running_less(&unrestricted, &placements).collect();
+            if !violated.iter().any(|index| restrictions[*index].lowest_tier.is_requested()) {
+                reduced.extend(&self.stranded_units(&placements) - &self.stranded_units(&unrestricted));
+            }
             let own_restriction = |unit: &usize| {
                 violated.iter().find(|index| restrictions[**index].subjects.iter().any(|subject| subject.unit == *unit))
             };
@@ -152,6 +155,30 @@ impl PlacementContext<'_> {
                 }
             }
         }
+    }
+
+    /// Returns the unmanaged resources whose mandatory colocations a placement breaks. They would have to stop if they were managed.
+    fn stranded_units(&self, placements: &[UnitPlacement]) -> BTreeSet<usize> {
+        let (indices, mut stranded) = (self.unit_indices(), BTreeSet::new());
+        let nodes_of = |name: &Name, role: Option<Role>| {
+            let unit = *indices.get(name.text.as_str())?;
+            let is_promoted = role == Some(Role::Promoted) && self.model.units[unit].clone.is_some();
+            Some((unit, if is_promoted { &placements[unit].promoted } else { &placements[unit].nodes }))
+        };
+        for constraint in &self.model.constraints {
+            let Constraint::Colocation(colocation) = constraint else { continue };
+            colocation.for_each_pair(|pair| {
+                let ends = nodes_of(pair.dependent, pair.dependent_role).zip(nodes_of(pair.primary, pair.primary_role));
+                let Some(((dependent, nodes), (_, primaries))) = ends else { return };
+                let is_broken = |node: &usize| {
+                    colocation.score == if primaries.contains(node) { Score::NEVER } else { Score::MUST }
+                };
+                if nodes.iter().any(is_broken) && self.is_unmanaged(&self.model.units[dependent]) {
+                    stranded.insert(dependent);
+                }
+            });
+        }
+        stranded
     }
 
     /// Returns those of the top-level resources `units` that have no mandatory predecessor among them.

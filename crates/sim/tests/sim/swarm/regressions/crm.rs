@@ -50,6 +50,8 @@ fn without_features(mut plan: CrmPlan) -> CrmPlan {
 }
 
 const AS_DRAWN: &[(u64, &str)] = &[
+    (5_400_001_166, "a resource moves to a better node, against its colocation with one that has become unmanaged"),
+    (5_400_002_451, "the restart of a limited clone's only primary begins to move it, because its score is missing"),
     (4, "adopting two primaries demotes one and promotes it again"),
     (199, "a dependent is promoted again while a node in maintenance is shutting down with its predecessor"),
     (372, "lowering `promoted-max` demotes the instance that remains the primary"),
