@@ -6,6 +6,8 @@ services:
     network_mode: host
     cap_drop: [ALL]
     cap_add: [NET_ADMIN, NET_RAW, NET_BIND_SERVICE, SYS_NICE, IPC_LOCK]
+    # With SELinux, a confined container can neither write to the host's directories nor configure its network.
+    security_opt: ["label=disable"]
     volumes:
       - /etc/ha.d:/etc/ha.d
       - /var/lib/hearth:/var/lib/hearth

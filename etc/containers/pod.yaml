@@ -15,6 +15,8 @@ spec:
       image: localhost/hearth:0.3.0
       imagePullPolicy: Never
       securityContext:
+        # With SELinux, a confined container can neither write to the host's directories nor configure its network.
+        seLinuxOptions: {type: spc_t}
         capabilities:
           drop: [ALL]
           add: [NET_ADMIN, NET_RAW, NET_BIND_SERVICE, SYS_NICE, IPC_LOCK]

@@ -183,7 +183,7 @@ pub(crate) fn query(path: &Path, request: &Request, timeout: Duration) -> Result
 /// Returns the error for a connection that the daemon has closed.
 pub(crate) fn closed_error(path: &Path) -> CliError {
     CliError::new(Exit::NoDaemon, format!("hearthd closed the connection on {}", path.display()))
-        .help("hearthd was stopped or restarted, or it refused this user (commands need root or the group haclient)")
+        .help("hearthd was stopped or restarted, or it refused this user (queries need the group hearth-view, and changes need root)")
 }
 
 /// Prints a [`Reply::Done`] with its duration and notes. Any other reply is returned as an error.
@@ -258,7 +258,7 @@ fn connect_error(path: &Path, error: &std::io::Error) -> CliError {
         .help("start it with `systemctl start hearthd`; `journalctl -u hearthd` shows why it died"),
         ErrorKind::PermissionDenied => {
             CliError::new(Exit::Error, format!("this user has no permission to connect to hearthd ({path})"))
-                .help("use sudo, or join the group haclient")
+                .help("to see the status, join the group hearth-view; to make changes, use sudo")
         }
         _ => CliError::new(Exit::NoDaemon, format!("cannot connect to hearthd on {path}: {error}"))
             .help("if hearthd uses another socket, pass --socket PATH or set HEARTH_SOCKET"),

@@ -10,7 +10,7 @@ use hearth_crm::{
 use hearth_display::sanitize;
 use hearth_display::status::format_count;
 use hearth_forecast::dry_run::Simulation;
-use hearth_model::Model;
+use hearth_model::{Model, PlacementUnit};
 use hearth_runtime::files::decode_text;
 use std::cell::OnceCell;
 use std::fs;
@@ -23,6 +23,9 @@ const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// The limit for resources × nodes. Beyond it, a score for every pair would cost too much to compute and store.
 const MAX_PLACEMENT_SIZE: usize = 20_000_000;
+
+/// The limit for the clone instances beyond one on each node. The cluster state holds about a third as many.
+const MAX_EXTRA_INSTANCES: usize = 4096;
 
 /// A parsed file in crm syntax or XML.
 pub(crate) struct CrmFile {
@@ -62,7 +65,7 @@ pub(crate) fn read_text(path: &Path) -> Result<(String, String), CliError> {
 }
 
 /// Reads and parses a file. Prints its errors on stderr, and keeps the valid definitions.
-pub(crate) fn read_keepalived_conf(path: &Path) -> Result<CrmFile, CliError> {
+pub(crate) fn read_crm_file(path: &Path) -> Result<CrmFile, CliError> {
     let (name, text) = read_text(path)?;
     parse_crm_file(name, &text)
 }
@@ -112,6 +115,16 @@ pub(crate) fn parse_crm_file(name: String, text: &str) -> Result<CrmFile, CliErr
     }
 
     let (units, nodes) = (file.model.units.len(), file.assumptions.nodes.len());
+    let extra_instances = |unit: &PlacementUnit| {
+        let meta = unit.meta(&file.model.defaults);
+        let limit = |count: Option<u32>, default: usize| count.map_or(default, |count| count as usize);
+        let instances = limit(meta.clone_max, nodes).min(nodes.saturating_mul(limit(meta.clone_node_max, 1)));
+        if unit.clone.is_some() { instances.saturating_sub(nodes).saturating_mul(unit.members.len()) } else { 0 }
+    };
+    if file.model.units.iter().map(extra_instances).fold(0, usize::saturating_add) > MAX_EXTRA_INSTANCES {
+        let text = format!("{}: the clones have far more instances than the cluster state can hold", file.name);
+        return Err(CliError::new(Exit::Configuration, text).help("lower `clone-max` or `clone-node-max`"));
+    }
     if units.saturating_mul(nodes) > MAX_PLACEMENT_SIZE {
         let text = format!("{}: {units} resources on {nodes} nodes are too many to place", file.name);
         return Err(CliError::new(Exit::Configuration, text).help("put resources into groups"));
@@ -254,7 +267,7 @@ fn append_help(title: &str, help: &str) -> String {
 
 /// `hearth configure to-crm`: prints the file in crm syntax, and warns about what hearthd will not run.
 pub(crate) fn print_as_crm(path: &Path) -> Result<Exit, CliError> {
-    let file = read_keepalived_conf(path)?;
+    let file = read_crm_file(path)?;
 
     // Report untranslated parts as comments, so that they remain visible if stdout is redirected into resources.crm.
     let comment =

@@ -60,6 +60,16 @@ impl CliError {
         CliError::new(exit, format!("{:#}", error.into()))
     }
 
+    /// Creates the error for configuration files that cannot be read.
+    pub(crate) fn unreadable(error: &std::io::Error) -> CliError {
+        let failure = CliError::new(Exit::Configuration, format!("cannot read {error}"));
+        if error.kind() == std::io::ErrorKind::PermissionDenied {
+            failure.help("run the command as root")
+        } else {
+            failure
+        }
+    }
+
     /// Marks the error as a timeout of a daemon that is running.
     pub(crate) fn mark_timeout(mut self) -> CliError {
         self.is_timeout = true;
@@ -75,7 +85,10 @@ impl CliError {
     /// Prints `program: text` and the remedies on stderr, with secrets masked. A write error is ignored, because it
     /// cannot be reported anywhere.
     pub(crate) fn print(&self, program: &str) {
-        let mut text = format!("{program}: {}\n", sanitize_lines(&self.text));
+        // Mask first, so that no character of a secret is named.
+        let mut message = hearth_runtime::secrets::mask(&self.text);
+        hearth_config::name_odd_character(&mut message, "");
+        let mut text = format!("{program}: {}\n", sanitize_lines(&message));
         for line in &self.help {
             let _ = writeln!(text, "  {}", sanitize(line));
         }

@@ -1,6 +1,9 @@
 //! Checks whether hearthd would run a file in crm syntax, using the same parser as `hearth check`.
 
-use hearth_config::{Config, Diagnostic, Environment, FileKind, InterfaceFacts, Level, Sources, is_built_in, parse};
+use hearth_config::{
+    Config, Diagnostic, Environment, FileKind, InterfaceFacts, KEYWORDS, Level, ParseResult, Sources, is_built_in,
+    parse,
+};
 use hearth_types::{AgentClass, GroupSpec};
 use std::net::IpAddr;
 
@@ -28,20 +31,7 @@ impl Environment for FullyInstalledNode<'_> {
 
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {
         // A script with one of these names would override the haresources keyword.
-        let is_keyword = [
-            "assigned",
-            "check",
-            "name",
-            "needs",
-            "nopreempt",
-            "notify",
-            "prefers",
-            "priority",
-            "probe",
-            "ready",
-            "weight",
-        ]
-        .contains(&name);
+        let is_keyword = KEYWORDS.iter().any(|keyword| keyword.eq_ignore_ascii_case(name));
         (!is_built_in(name) && !is_keyword).then(|| (AgentClass::Heartbeat, name.to_owned()))
     }
 
@@ -82,6 +72,11 @@ pub(crate) struct CheckResult {
 /// Parses the configuration files that `file` supplies, assuming that every agent and program is installed. Returns
 /// `None` if the files have an error.
 pub(crate) fn parse_config(file: impl Fn(FileKind) -> Option<String>) -> Option<Config> {
+    parse_files(file)?.config
+}
+
+/// Parses the files as [`parse_config`] does, and also returns their diagnostics. Returns `None` if they name no node.
+pub(crate) fn parse_files(file: impl Fn(FileKind) -> Option<String>) -> Option<ParseResult> {
     let ha_cf = file(FileKind::HaCf)?;
     let first_node = ha_cf.lines().find_map(|line| line.strip_prefix("node ")?.split_whitespace().next())?.to_owned();
     let sources = Sources {
@@ -90,7 +85,7 @@ pub(crate) fn parse_config(file: impl Fn(FileKind) -> Option<String>) -> Option<
         crm: file(FileKind::Crm),
         ..sources_with_dummy_key()
     };
-    parse(&sources, &FullyInstalledNode { name: &first_node }).config
+    Some(parse(&sources, &FullyInstalledNode { name: &first_node }))
 }
 
 fn sources_with_dummy_key() -> Sources {

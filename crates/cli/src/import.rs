@@ -65,11 +65,7 @@ pub(crate) fn run(command: &ImportCommand) -> Result<Exit, CliError> {
     write_stdout(&translation.report_text(options.verbose))?;
     require_complete(&translation)?;
 
-    let text_of = |kind: hearth_config::FileKind| {
-        let generated = translation.files.iter().find(|generated| generated.name == kind.name())?;
-        Some(generated.text.clone())
-    };
-    if let Some(config) = crate::hearthd_check::parse_config(text_of) {
+    if let Some(config) = crate::hearthd_check::parse_config(|kind| generated_text(&translation, kind)) {
         let forecast = crate::check::forecast::Forecast::new(&config).protection_summary();
         write_stdout(&format!("With these files:\n  {}\n\n", hearth_display::sanitize(&forecast)))?;
     }
@@ -96,7 +92,7 @@ pub(crate) fn read_keepalived(
 
 /// Translates the keepalived.conf of all nodes.
 pub(crate) fn translate_keepalived(nodes: &[keepalived::KeepalivedNode]) -> Result<ImportResult, CliError> {
-    keepalived::translate(nodes).map_err(|error| {
+    keepalived::translate(nodes).map(apply_limits).map_err(|error| {
         CliError::from_error(Exit::Usage, error).help("write: hearth import keepalived lb1=lb1.conf lb2=lb2.conf")
     })
 }
@@ -117,7 +113,30 @@ pub(crate) fn translate_pacemaker(
         line_of: &|offset| file.line_of_crm_offset(offset),
         check: crate::hearthd_check::crm_diagnostics,
     };
-    Ok(pacemaker::translate(&corosync, &cib, network))
+    Ok(apply_limits(pacemaker::translate(&corosync, &cib, network)))
+}
+
+/// Refuses an import whose files would exceed a limit of `hearth check`.
+fn apply_limits(mut translation: ImportResult) -> ImportResult {
+    let exceeded_by_text = translation.files.iter().find_map(|file| {
+        let reason = hearth_runtime::files::check_limits(&file.text).err()?;
+        Some(format!("the generated file {} would be {reason}", file.name))
+    });
+    let exceeded_by_contents = || {
+        let diagnostics = crate::hearthd_check::parse_files(|kind| generated_text(&translation, kind))?.diagnostics;
+        diagnostics
+            .into_iter()
+            .find(|diagnostic| diagnostic.code.starts_with("too-many-"))
+            .map(|diagnostic| diagnostic.title)
+    };
+    if let Some(reason) = exceeded_by_text.or_else(exceeded_by_contents) {
+        translation.refuse(reason);
+    }
+    translation
+}
+
+fn generated_text(translation: &ImportResult, kind: hearth_config::FileKind) -> Option<String> {
+    Some(translation.files.iter().find(|generated| generated.name == kind.name())?.text.clone())
 }
 
 /// Fails if a line of the original files was refused.

@@ -108,6 +108,10 @@ pub fn main(version: &'static str) -> ExitCode {
     if arguments.get(1).is_some_and(|argument| argument == demo::runner::LAB_HELPER_ARGUMENT) {
         return hearth_lab::host::main(arguments.into_iter().skip(2).collect());
     }
+    let is_emulated = program.as_deref().is_some_and(|name| name != "hearth" && name != "hearth-generator");
+    if let Some(position) = arguments.iter().position(|argument| is_emulated && argument.to_str().is_none()) {
+        return report_result(Err(CliError::new(Exit::Usage, format!("argument {position} is not valid UTF-8"))));
+    }
     if let Some(code) = program.as_deref().and_then(|name| run_agent_tool(name, &socket, &program_arguments())) {
         return ExitCode::from(code);
     }
@@ -161,6 +165,11 @@ fn run_hearth(arguments: Vec<OsString>, default_socket: PathBuf) -> ExitCode {
 
             // clap prints help and the version on stdout, and everything else on stderr. A closed pipe is not an error.
             let _ = parse_error.print();
+            let mut remark = "an argument has an unusual character".to_owned();
+            hearth_config::name_odd_character(&mut remark, &parse_error.to_string());
+            if parse_error.use_stderr() && remark.ends_with(')') {
+                CliError::new(Exit::Usage, remark).print("hearth");
+            }
             let exit = if parse_error.use_stderr() { Exit::Usage } else { Exit::Success };
             return ExitCode::from(exit as u8);
         }

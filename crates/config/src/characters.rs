@@ -46,6 +46,46 @@ fn ascii_equivalent(c: char) -> char {
     }
 }
 
+/// Returns the ASCII character for which a typographic quote, space or sign is easily mistaken.
+fn typographic_equivalent(c: char) -> Option<char> {
+    match c {
+        '\u{2018}'..='\u{201b}' | '\u{b4}' | '\u{2032}' => Some('\''),
+        '\u{201c}'..='\u{201f}' | '\u{2033}' => Some('"'),
+        '\u{2044}' | '\u{2215}' => Some('/'),
+        '\u{2236}' | '\u{a789}' => Some(':'),
+        '\u{2024}' => Some('.'),
+        _ => (c.is_whitespace() && !c.is_ascii()).then_some(' '),
+    }
+}
+
+/// Extends a message by the name of the first look-alike or invisible character in it, or else in `subject`, which is the text
+/// that the message is about. Without that, a message such as "`–50` is not a weight" seems to be wrong.
+pub fn name_odd_character(message: &mut String, subject: &str) {
+    let describe = |word: &str| {
+        // The prefix makes letters count as look-alikes, which they are only if the whole word then is ASCII.
+        let plain = to_ascii_lookalikes(&format!("x{word}"));
+        let is_disguised = |c: char| plain.is_ascii() || !c.is_alphabetic();
+        word.chars().zip(plain.chars().skip(1)).find_map(|(c, plain)| {
+            let code = u32::from(c);
+            match typographic_equivalent(c).or((plain != c && is_disguised(c)).then_some(plain)) {
+                Some(' ') => Some(format!("it contains U+{code:04X}, which only looks like a space")),
+                Some(plain) => Some(format!("`{c}` is U+{code:04X}, which only looks like `{plain}`")),
+                None if c == char::REPLACEMENT_CHARACTER => Some("it is not valid UTF-8".into()),
+                None => (is_invisible(c) && !c.is_whitespace())
+                    .then(|| format!("it contains the invisible character U+{code:04X}")),
+            }
+        })
+    };
+
+    let is_named = ["U+", "UTF-8"].iter().any(|part| message.contains(part));
+    let words = message.split([' ', '`']).chain(subject.split(' '));
+    if let Some(note) =
+        words.filter(|word| !is_named && !word.bytes().all(|byte| byte.is_ascii_graphic())).find_map(describe)
+    {
+        *message = format!("{message} ({note})");
+    }
+}
+
 /// Reports the first word with characters that only look like ASCII. Returns true if there is one.
 pub(crate) fn report_lookalikes(words: &[Word<'_>], report: &mut Report) -> bool {
     let plain = |word: &Word<'_>| Some(to_ascii_lookalikes(word.text)).filter(|plain| plain != word.text);

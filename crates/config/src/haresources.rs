@@ -110,6 +110,7 @@ pub(crate) fn parse(
         return Default::default();
     };
 
+    let text = &with_lowercase_keywords(text, environment);
     let mut reader = ResourceReader::new(text, sources, nodes, defaults, environment, mount_policies, report);
     let (mut groups, mut logical_line) = (Vec::new(), Vec::new());
     for (start, line) in lines(text) {
@@ -125,6 +126,20 @@ pub(crate) fn parse(
     groups.extend(reader.parse_group(&logical_line));
     reader.check_aliases(&groups);
     (groups, reader.aliases.into_iter().map(|(group, name, _)| (group, name)).collect(), reader.observers)
+}
+
+/// The words that introduce something other than a script, as in `needs::`. A site's own script with such a name overrides it.
+pub const KEYWORDS: [&str; 11] =
+    ["assigned", "check", "name", "needs", "nopreempt", "notify", "prefers", "priority", "probe", "ready", "weight"];
+
+/// Returns `text` with the keywords in lower case, because they become part of the names of resources and checks.
+pub(crate) fn with_lowercase_keywords(text: &str, environment: &dyn Environment) -> String {
+    let convert = |word: &str| {
+        let (name, rest) = word.split_once("::")?;
+        let keyword = KEYWORDS.iter().find(|keyword| keyword.eq_ignore_ascii_case(name) && **keyword != name)?;
+        [name, keyword].iter().all(|name| environment.script(name).is_none()).then(|| format!("{keyword}::{rest}"))
+    };
+    text.split_inclusive(char::is_whitespace).map(|word| convert(word).unwrap_or_else(|| word.into())).collect()
 }
 
 fn looks_like_ipv4(word: &str) -> bool {
@@ -458,9 +473,7 @@ impl<'a> ResourceReader<'a> {
         }
 
         let (before, after) = agent.split_once([':', '=']).unwrap_or((agent, ""));
-        let is_keyword = ["check", "name", "needs", "prefers", "ready", "notify", "assigned", "probe"]
-            .contains(&before)
-            || priorities::PRIORITY_KEYWORDS.contains(&before);
+        let is_keyword = KEYWORDS.iter().any(|keyword| keyword.eq_ignore_ascii_case(before));
         if !after.is_empty() && (NATIVE_AGENTS.contains(&before) || is_keyword || exists(before)) {
             let title = format!("`{before}` must be separated from its arguments by `::`");
             let fix = if is_keyword { format!("{before}::{after}") } else { agent.replace(['=', ':'], "::") };

@@ -54,19 +54,21 @@ pub use budget::{
     max_fenced_failover_time, min_baud_for, pill_proof_time, pill_proof_time_for, self_fence_budget,
     serial_heartbeat_time, serial_move_time, slot_read_timeout, stop_budget, watchdog_feed_interval,
 };
-pub use characters::find_invisible;
+pub use characters::{find_invisible, name_odd_character};
 pub use crm::{crm_digest, find_changed_device, placeholder_groups, to_crm, with_devices_of, without_devices};
 pub use digest::{config_digests, local_settings_digest, mirrored_digest, node_list_refusal, reload_refusals};
 pub use edit::{NodeListChange, NodeListError, with_local_ucast_lines};
 pub use failure::failure_policy;
 pub use haresources::{
-    AgentParameterInfo, Handling, REPLACED_AGENTS, ReplacedAgent, has_virtual_mac_script, is_built_in, is_site_script,
+    AgentParameterInfo, Handling, KEYWORDS, REPLACED_AGENTS, ReplacedAgent, has_virtual_mac_script, is_built_in,
+    is_site_script,
 };
 pub use interface_names::InterfaceNames;
 pub use node_lines::{HaCfChange, differing_directives};
 pub use paths::{first_line_of_path, kept_paths};
 pub use secret::{
-    Secrets, contains_secret, display_parameter, file_contains_secret, mask_script, mask_secrets, redacted_copy, spans,
+    Secrets, contains_secret, display_parameter, file_contains_secret, json_strings, mask_script, mask_secrets,
+    redacted_copy, spans,
 };
 pub use size::fits_cluster_state;
 pub use source::*;
@@ -123,6 +125,9 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     let haresources::GroupExtensions { mut checks, priorities, hooks, readiness_tests, mut addressing, .. } = observers;
     addressing.garp_refresh = file.garp_refresh;
     // Tuning lines apply only to the groups of haresources, because a primitive has its own `op monitor`.
+    for subject in file.tunings.iter_mut().filter_map(|line| line.subject.as_mut()) {
+        *subject = haresources::with_lowercase_keywords(subject, environment);
+    }
     let mut configured_timeouts = tuning::apply_tunings(
         &file.tunings,
         (&mut groups[..haresources_count], &names),
@@ -198,6 +203,12 @@ fn collect_diagnostics(sources: &Sources, mut reports: [Report; 4]) -> alloc::ve
 
     let mut diagnostics: alloc::vec::Vec<Diagnostic> = reports.into_iter().flat_map(Report::finish).collect();
     secret::mask_diagnostics(sources, &mut diagnostics);
+    for diagnostic in &mut diagnostics {
+        let marked = diagnostic.span.clone().and_then(|span| sources.text(diagnostic.file)?.get(span));
+        // The marked text is examined only if it is not a secret, of which a message must not reveal one character.
+        let is_public = |text: &&str| !text.is_ascii() && diagnostic.file != FileKind::Authkeys && !text.contains('=');
+        name_odd_character(&mut diagnostic.title, marked.filter(is_public).unwrap_or_default());
+    }
     diagnostics.sort_by_key(|diagnostic| (diagnostic.file, diagnostic.span.as_ref().map(|span| span.start)));
     diagnostics
 }

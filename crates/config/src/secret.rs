@@ -2,11 +2,13 @@
 
 mod collector;
 mod commands;
+mod json;
 mod redact;
 mod search;
 pub mod spans;
 
 pub use collector::Secrets;
+pub use json::json_strings;
 pub use redact::redacted_copy;
 
 use crate::directives::canonical_directive;

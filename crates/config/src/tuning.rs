@@ -23,7 +23,7 @@ const MIN_MONITOR_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) struct TuningLine {
     setting: TuningSetting,
     /// The resource or check as written. `None` means all node checks.
-    subject: Option<String>,
+    pub(crate) subject: Option<String>,
     span: Range<usize>,
 }
 

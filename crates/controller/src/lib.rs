@@ -52,7 +52,7 @@ pub use effects::alert::{Alert, AlertKind, Condition, DeviceState};
 pub use effects::event::{Event, EventId, Severity};
 pub use hearth_cib::{Capability, ClusterState, MemberState, NodeState, Voter};
 pub use hearth_executor::AddressChange;
-pub use hearth_ledger::LazyText;
+pub use hearth_ledger::{LazyText, apply_journal};
 pub use hearth_scheduler::{ComputedPlacement, ForeignAddress};
 pub use input::{Carrier, Input};
 pub use invariants::InvariantChecker;

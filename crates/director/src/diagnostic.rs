@@ -96,6 +96,17 @@ impl Diagnostics {
         }
     }
 
+    /// Reports an error, and returns true, if bytes of `value` were not UTF-8. A check would otherwise expect other text than the
+    /// file contains.
+    pub(crate) fn report_invalid_utf8(&mut self, value: &str, span: Range<usize>) -> bool {
+        let is_invalid = value.contains(char::REPLACEMENT_CHARACTER);
+        if is_invalid {
+            let diagnostic = BalancerDiagnostic::error("not-utf8", span, "this value is not valid UTF-8");
+            self.push(diagnostic.help("save the file as UTF-8; other encodings are allowed only in comments"));
+        }
+        is_invalid
+    }
+
     /// Returns true if any diagnostic is an error.
     pub(crate) fn has_errors(&self) -> bool {
         self.entries.iter().any(|diagnostic| diagnostic.level == Level::Error)
@@ -103,6 +114,7 @@ impl Diagnostics {
 
     /// Returns the diagnostics in the order of the file.
     pub(crate) fn into_sorted(mut self) -> Vec<BalancerDiagnostic> {
+        self.entries.iter_mut().for_each(|diagnostic| hearth_config::name_odd_character(&mut diagnostic.title, ""));
         self.entries.sort_by_key(|diagnostic| diagnostic.span.start);
         self.entries
     }

@@ -57,6 +57,9 @@ pub fn parse(text: &str, environment: &dyn Environment) -> ParsedBalancer {
         let tokens = tokenize(line, start);
         start += line.len();
         let Some((first, rest)) = tokens.split_first() else { continue };
+        if tokens.iter().any(|token| parser.diagnostics.report_invalid_utf8(token.text, token.span())) {
+            continue;
+        }
         if !first.eq_ignore_case("serve") {
             let diagnostic = BalancerDiagnostic::error(
                 "unknown-directive",

@@ -4,7 +4,8 @@
 
 use hearth_config::{AnycastConfig, Config};
 use hearth_controller::AddressReport;
-use hearth_types::AddressSpec;
+use hearth_types::address::{LIFETIME_RENEWAL_INTERVAL, time_to_next_renewal};
+use hearth_types::{AddressSpec, Timestamp};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -27,7 +28,8 @@ pub trait Loopback {
     fn withdraw(&mut self, address: &AddressSpec) -> Result<(), String>;
 }
 
-/// Returns the kernel lifetime of an anycast address or a probe port: deadtime, rounded up to whole seconds.
+/// Returns deadtime, rounded up to whole seconds. That is the kernel lifetime of a probe port, and the time by which the
+/// lifetime of an anycast address outlasts its next renewal.
 pub fn address_lifetime(config: &Config) -> Duration {
     Duration::from_secs(config.cluster.timing.deadtime.as_millis().div_ceil(1000).max(1) as u64)
 }
@@ -43,7 +45,7 @@ pub struct AnycastSettings {
 impl AnycastSettings {
     /// Returns the longest time between two calls of [`AnycastLine::sync_addresses`].
     pub fn renewal_period(&self) -> Duration {
-        self.lifetime / 4
+        (self.lifetime / 4).min(LIFETIME_RENEWAL_INTERVAL / 10)
     }
 }
 
@@ -105,12 +107,15 @@ pub struct AnycastLine {
     check_results: Vec<Option<Result<(), String>>>,
     /// The last report for each address: the reason why it is withdrawn, or `None` if it is served.
     reported: BTreeMap<IpAddr, Option<String>>,
+    /// The time of the next renewal of each address that this line has added.
+    renewals: BTreeMap<IpAddr, Timestamp>,
 }
 
 impl AnycastLine {
     /// Creates the state for an `everybody` line whose checks have not run yet.
     pub fn new(settings: AnycastSettings) -> AnycastLine {
-        AnycastLine { check_results: vec![None; settings.line.checks.len()], settings, reported: BTreeMap::new() }
+        let check_results = vec![None; settings.line.checks.len()];
+        AnycastLine { check_results, settings, reported: BTreeMap::new(), renewals: BTreeMap::new() }
     }
 
     /// Records the changed state of the check with this index.
@@ -120,18 +125,25 @@ impl AnycastLine {
     }
 
     /// Adds, renews or withdraws the addresses. Returns the changes that have not been reported to the controller yet.
-    pub fn sync_addresses(&mut self, loopback: &mut impl Loopback) -> Vec<AddressReport> {
+    pub fn sync_addresses(&mut self, loopback: &mut impl Loopback, now: Timestamp) -> Vec<AddressReport> {
         let failure = self.check_results.iter().flatten().find_map(|result| result.clone().err());
         let is_undecided = failure.is_none() && self.check_results.contains(&None);
         let mut reports = Vec::new();
         for address in &self.settings.line.addresses {
             // A restarted or reloaded daemon keeps the existing addresses until the checks have results, so the route
             // does not flap.
-            if is_undecided && !loopback.has_address(address) {
+            let is_present = loopback.has_address(address);
+            if is_undecided && !is_present {
                 continue;
             }
             let reason = match &failure {
-                None => loopback.add(address, self.settings.lifetime).err(),
+                None if is_present && self.renewals.get(&address.ip).is_some_and(|due_at| now < *due_at) => None,
+                None => {
+                    let delay = time_to_next_renewal(now, LIFETIME_RENEWAL_INTERVAL);
+                    let added = loopback.add(address, delay + self.settings.lifetime);
+                    self.renewals.insert(address.ip, if added.is_ok() { now + delay } else { now });
+                    added.err()
+                }
                 Some(reason) => Some(loopback.withdraw(address).err().unwrap_or_else(|| reason.clone())),
             };
             if self.reported.insert(address.ip, reason.clone()) != Some(reason.clone()) {

@@ -78,11 +78,12 @@ impl Executor {
                 ResourceEventKind::AddressExpired,
                 "the address expired in the kernel; it will be restored if no other machine uses it",
             ),
+            AddressChange::Silenced => {
+                (ResourceEventKind::AddressExpired, "the address was removed, because the address gate does not open")
+            }
         };
 
-        if change == AddressChange::Expired {
-            // The address was not renewed, so another node may have it by now. It must be acquired again, not repaired
-            // (R-LEASE-11).
+        if change.ends_ownership() {
             resource.set_stopped();
             resource.needs_conflict_probe = true;
         } else {

@@ -99,6 +99,15 @@ pub enum AddressChange {
     /// The interface has disappeared. The address is restored as soon as there is one
     /// ([`ExecutorInput::InterfaceChanged`]), with one attempt per second.
     InterfaceGone,
+    /// The address gate did not open, so the driver has removed the address. It must be acquired again, as if it had expired.
+    Silenced,
+}
+
+impl AddressChange {
+    /// Returns true if another node may have taken the address over, so that it must not simply be repaired (R-LEASE-11).
+    pub fn ends_ownership(self) -> bool {
+        matches!(self, AddressChange::Expired | AddressChange::Silenced)
+    }
 }
 
 /// A resource with the parameters that it was started with, saved for the next daemon (R-TAKE-4).

@@ -13,7 +13,7 @@ use crate::local::{CANCEL_RETRY_DELAY, DirtyReason, EARLY_ANNOUNCE_PERIOD, REPAI
 use crate::outbox::local_member;
 use crate::outcome::{failure_of, timeout_message};
 use crate::reporting::align_announcement;
-use crate::{AddressChange, Executor, ExecutorOutput, ResourceEventKind};
+use crate::{Executor, ExecutorOutput, ResourceEventKind};
 
 /// The interval between the executor's own monitors of a resource whose monitoring is delegated to the driver. It is
 /// long because the driver reports any change at once.
@@ -253,14 +253,14 @@ impl Executor {
                 return match resource.pending_change.take() {
                     // It is unknown whether the lifetime expired before or after the address was added, so acquire it
                     // again (R-LEASE-11).
-                    Some(AddressChange::Expired) => {
+                    Some(change) if change.ends_ownership() => {
                         resource.state = ResourcePhase::Dirty(DirtyReason::Cancelled);
                         resource.needs_conflict_probe = true;
                         emit_event(
                             out,
                             ResourceEventKind::AddressExpired,
                             Some(id),
-                            "its kernel lifetime expired while the address was being added",
+                            "the address was lost while it was being added",
                         );
                     }
                     Some(change) => self.on_address_changed(now, id, change, out),

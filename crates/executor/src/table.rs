@@ -60,8 +60,13 @@ fn all_events() -> Vec<TableEvent> {
         OpOutcome::TimedOut { message: String::new() },
         OpOutcome::Cancelled,
     ];
-    let changes =
-        [AddressChange::Removed, AddressChange::Expired, AddressChange::LifetimeChanged, AddressChange::InterfaceGone];
+    let changes = [
+        AddressChange::Removed,
+        AddressChange::Expired,
+        AddressChange::LifetimeChanged,
+        AddressChange::InterfaceGone,
+        AddressChange::Silenced,
+    ];
     let permissions = [
         ALL_PERMISSIONS,
         Permissions { may_start: false, ..ALL_PERMISSIONS },
@@ -98,6 +103,7 @@ fn event_name(event: &TableEvent) -> &'static str {
         TableEvent::Address(AddressChange::Expired) => "kernel: lifetime ran out",
         TableEvent::Address(AddressChange::LifetimeChanged) => "kernel: lifetime changed",
         TableEvent::Address(AddressChange::InterfaceGone) => "kernel: interface gone",
+        TableEvent::Address(AddressChange::Silenced) => "kernel: gate does not open",
         TableEvent::Interface(false) => "no interface for it",
         TableEvent::Interface(true) => "an interface for it",
         TableEvent::ConflictProbe(false) => "wire: somebody answers",

@@ -121,6 +121,9 @@ impl Statement {
             let is_translated = findings.iter().any(|(verdict, _)| *verdict == ImportVerdict::Translated);
             if findings.is_empty() {
                 findings.push(explain(child));
+            } else if child.tokens.iter().any(|token| token.contains(char::REPLACEMENT_CHARACTER)) {
+                findings =
+                    vec![(ImportVerdict::Impossible, "this line is not valid UTF-8; save the file as UTF-8".into())];
             } else if findings.len() > 1 {
                 findings.retain(|(verdict, _)| *verdict != ImportVerdict::Translated);
             }

@@ -40,7 +40,9 @@ impl ImportFinding {
     fn render(&self) -> String {
         let name = self.change().map(|name| format!("[{name}] ")).unwrap_or_default();
         let separator = if self.location.is_empty() || self.text.is_empty() { "" } else { ": " };
-        format!("  {name}{}{separator}{}\n", sanitize(&self.location), sanitize(&self.text))
+        let mut text = secrets::mask(&self.text);
+        hearth_config::name_odd_character(&mut text, &self.location);
+        format!("  {name}{}{separator}{}\n", sanitize(&self.location), sanitize(&text))
     }
 }
 
@@ -82,6 +84,13 @@ impl ImportResult {
     /// Adds a finding that concerns the whole cluster.
     pub(crate) fn add_finding(&mut self, verdict: ImportVerdict, text: impl Into<String>) {
         self.findings.push(ImportFinding { location: String::new(), verdict, text: text.into() });
+    }
+
+    /// Refuses the whole import, unless that has happened already.
+    pub fn refuse(&mut self, reason: String) {
+        if !self.is_refused() {
+            self.add_finding(ImportVerdict::Impossible, reason);
+        }
     }
 
     /// Registers the secrets in the generated files for masking. A file that contains a secret is made accessible only

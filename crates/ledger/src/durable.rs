@@ -161,3 +161,11 @@ impl DurableState {
         Ok(durable)
     }
 }
+
+/// Returns a state file that has the same effect as `state_file` followed by the journal `lines`.
+///
+/// # Errors
+/// The state file or a line cannot be parsed.
+pub fn apply_journal(state_file: &str, lines: &[String]) -> Result<String, RestoreError> {
+    serde_json::to_string(&DurableState::read(state_file, lines)?).map_err(RestoreError::MalformedState)
+}

@@ -35,7 +35,7 @@ mod revoke;
 mod rollback;
 mod storage;
 
-pub use durable::RestoreError;
+pub use durable::{RestoreError, apply_journal};
 pub use lazy_text::LazyText;
 pub use learners::is_learner_of;
 pub use merge::{LocalFiles, MergePlan, NeedsWireVersion};

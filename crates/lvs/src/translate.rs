@@ -5,8 +5,8 @@
 //!
 //! ```text
 //! table ip hearth-fullnat-FILE {
-//!   chain out { type nat hook postrouting priority srcnat
-//!               ct original ip daddr VIRTUAL ip daddr REAL snat to VIRTUAL }
+//!   chain outgoing { type nat hook postrouting priority srcnat
+//!                    ct original ip daddr VIRTUAL ip daddr REAL snat to VIRTUAL }
 //! }
 //! ```
 //!
@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-const CHAIN: &str = "out";
+const CHAIN: &str = "outgoing";
 const NF_TABLES: u16 = 10 << 8;
 const CONNTRACK_NEW: u16 = 1 << 8;
 const BATCH_BEGIN: u16 = 0x10;

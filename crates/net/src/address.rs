@@ -1,10 +1,12 @@
 //! Starts, stops, probes and monitors virtual IPs over netlink. The addresses have a kernel lifetime (R-LEASE-11).
 
 mod adoption;
+mod gate_health;
 mod handover;
 mod ownership;
 mod precedence;
 mod renewal;
+mod settings;
 mod virtual_mac;
 
 pub use adoption::HeartbeatEndpoint;
@@ -16,8 +18,9 @@ use super::marker::HEARTH_PROTOCOL;
 use super::netlink::{ACK, CREATE, MessageBuilder, Netlink, REPLACE, REQUEST};
 use super::onlink;
 use super::rules::octets;
-use crate::{ScopedIp, sysctl};
-use anyhow::{Context, Result, anyhow, bail};
+use crate::ScopedIp;
+use crate::sysctl::BorrowedSettings;
+use anyhow::{Context, Result, bail};
 use handover::Handover;
 use hearth_types::{AddressSpec, OpAction, OpOutcome, OpRequest, ResourceKind, Timestamp};
 use nix::sys::socket::SockProtocol;
@@ -50,6 +53,8 @@ pub struct AddressAgent {
     /// The queue of the latest renewal.
     renewal_queue: Mutex<Option<renewal::RenewalQueue>>,
     virtual_macs: Mutex<virtual_mac::VirtualMacs>,
+    borrowed_settings: Mutex<BorrowedSettings>,
+    gate_health: Mutex<gate_health::GateHealth>,
 }
 
 impl AddressAgent {
@@ -71,6 +76,8 @@ impl AddressAgent {
             handover,
             renewal_queue,
             virtual_macs,
+            borrowed_settings: Mutex::default(),
+            gate_health: Mutex::default(),
         })
     }
 
@@ -231,6 +238,7 @@ impl AddressAgent {
     /// `lifetime` is rounded up to whole seconds; `None` makes the address permanent. Fails without adding the address
     /// once `not_after` has passed.
     pub fn start(&self, spec: &AddressSpec, lifetime: Option<Duration>, not_after: Option<Timestamp>) -> Result<()> {
+        self.require_working_gate()?;
         self.handover.reclaim(spec.ip);
         self.restore_interface(spec)?;
         let snapshot = self.snapshot_for(&[spec.into()])?;
@@ -254,13 +262,13 @@ impl AddressAgent {
             snapshot.find_address(spec).filter(|(address, _)| !is_in_place(address) && self.is_managed_address(address))
         {
             // The address is on the wrong interface or has another prefix, and would answer from there too.
-            promote_secondaries(holder, spec.ip)?;
+            self.protect_secondaries(holder, address)?;
             self.delete_address(address).with_context(|| format!("{} cannot be moved off {}", spec.ip, holder.name))?;
         }
 
-        promote_secondaries(link, spec.ip)?;
         let existing = snapshot.find_address(spec).map(|(address, _)| address).find(|address| is_in_place(address));
         let prefix = existing.map_or(prefix, |address| address.prefix);
+        self.protect_secondaries(link, &Address::new(link.index, spec.ip, prefix))?;
         let held = self.new_held_address(spec, link, prefix, &snapshot)?;
 
         let mut entries = self.held.lock_for_change();
@@ -337,7 +345,7 @@ impl AddressAgent {
         let mut was_present = false;
         for (address, link) in ours {
             was_present = true;
-            promote_secondaries(link, ip.ip)?;
+            self.protect_secondaries(link, address)?;
             self.delete_address(address).with_context(|| format!("{ip} cannot be removed from {}", link.name))?;
         }
 
@@ -459,16 +467,6 @@ fn check_deadline(ip: IpAddr, not_after: Option<Timestamp>) -> Result<()> {
         bail!("the lease for {ip} expired {} ms ago, so nothing was changed", now.since(limit).as_millis());
     }
     Ok(())
-}
-
-/// Enables `promote_secondaries` on the interface. Otherwise, when the primary address of a network expires or is
-/// removed, the kernel removes the other addresses of that network too (R-LEASE-11).
-fn promote_secondaries(link: &Link, ip: IpAddr) -> Result<()> {
-    if ip.is_ipv6() {
-        return Ok(());
-    }
-    sysctl::raise_to_minimum("ipv4", &link.name, "promote_secondaries", 1)
-        .map_err(|error| anyhow!("{error:#}: other addresses of {} would vanish with {ip}", link.name))
 }
 
 fn make_label(spec: &AddressSpec, link: &Link) -> Result<Option<String>> {

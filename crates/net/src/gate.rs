@@ -8,8 +8,8 @@ mod ticker;
 
 use super::netlink::Netlink;
 use super::rules::{self, GateError, GateRules, NftBatch, SAVED_GATE_TABLE, commit_batch, fallback};
-use crate::{ScopedIp, sysctl};
-use anyhow::{Result, anyhow, bail};
+use crate::ScopedIp;
+use anyhow::{Result, bail};
 pub use mode::GateMode;
 use mode::{ALL_GATE_TABLES, TableId};
 use nix::sys::socket::SockProtocol;
@@ -25,15 +25,6 @@ const NFTABLES_EVENTS: u32 = 1 << 6;
 
 /// The nftables set of the addresses that may answer as long as the gate is renewed.
 const OPEN_SET: rules::SetSelector = |family| family.open;
-
-/// The result of configuring the gate successfully.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GateReport {
-    /// True if all chains had to be built, because the installed gate could not be updated.
-    pub was_rebuilt: bool,
-    /// Warnings for the operator about settings that could not be made, although the gate is installed.
-    pub notes: Vec<String>,
-}
 
 /// The address gate of this node.
 ///
@@ -128,11 +119,11 @@ impl Gate {
     }
 
     /// Makes the gate filter exactly these addresses on these interfaces (see [`crate::NetworkSnapshot::gate_interfaces`]).
-    /// An intact gate is updated instead of rebuilt where possible.
+    /// An intact gate is updated instead of rebuilt where possible. Returns true if it was rebuilt.
     ///
     /// Takes over the table of a dead daemon. Open addresses stay open until their lease ends, and no other address
     /// opens in between.
-    pub fn configure(&mut self, addresses: &[ScopedIp], interfaces: &[String]) -> Result<GateReport, GateError> {
+    pub fn configure(&mut self, addresses: &[ScopedIp], interfaces: &[String]) -> Result<bool, GateError> {
         let addresses: BTreeSet<ScopedIp> = addresses.iter().copied().collect();
         let mut virtual_macs: BTreeSet<String> = self.virtual_macs.values().cloned().collect();
         for (_, interface) in self.virtual_macs.iter().filter(|(ip, _)| !addresses.contains(ip)) {
@@ -143,37 +134,29 @@ impl Gate {
         let has_same_addresses = addresses == self.rules.addresses;
         (self.rules.addresses, self.rules.virtual_macs) = (addresses, virtual_macs);
 
-        let mut report = GateReport::default();
         let is_updated = is_reusable
             && (has_same_addresses || self.try_replace_shared_rules())
             && self.change_interface_chains(interfaces).is_ok();
         if !is_updated {
             self.rules.interfaces = self.with_virtual_macs(interfaces);
             self.build_tables()?;
-            report.was_rebuilt = true;
+            if let Some(warning) = self.mode.slow_rebuild_warning(interfaces.len(), self.rules.lease) {
+                tracing::warn!("{warning}");
+            }
         }
-        let errors = interfaces.iter().filter_map(|interface| enable_arp_ignore(interface).err());
-        report.notes = errors.map(|error| format!("{error:#}")).collect();
-        report.notes.extend(self.mode.slow_rebuild_warning(interfaces.len(), self.rules.lease));
-        Ok(report)
+        Ok(!is_updated)
     }
 
     /// Makes an installed gate filter exactly these interfaces. Only the chains of added and removed interfaces are
-    /// touched, and only the settings of those in `changed`.
+    /// touched.
     ///
     /// # Errors
     /// Fails if the gate is not installed, or the kernel refuses a change. [`Gate::configure`] must then be called.
-    pub fn update_interfaces(&mut self, interfaces: &[String], changed: &BTreeSet<String>) -> Result<(), GateError> {
+    pub fn update_interfaces(&mut self, interfaces: &[String]) -> Result<(), GateError> {
         if self.expected_contents.is_none() {
             return Err(missing_table_error().into());
         }
-        self.change_interface_chains(interfaces)?;
-        for interface in interfaces.iter().filter(|interface| changed.contains(*interface)) {
-            if let Err(error) = enable_arp_ignore(interface) {
-                tracing::debug!("{error:#}");
-            }
-        }
-        Ok(())
+        self.change_interface_chains(interfaces)
     }
 
     /// Returns true if the gate is installed, and its tables are as the latest build left them.
@@ -222,8 +205,15 @@ impl Gate {
         Ok(())
     }
 
-    /// Returns a ticker for the heartbeat thread, which can keep ticking while this thread is busy in
-    /// [`Gate::configure`].
+    /// Returns true if the kernel has the gate's tables, and no renewal is in effect in one of them. Every gated address is then
+    /// silent.
+    pub fn is_blocking(&self) -> bool {
+        let is_closed =
+            |table: &TableId| fallback::is_gate_table_open(&self.owner_socket, *table).is_ok_and(|open| !open);
+        !self.is_bypassed && self.mode.tables().iter().any(is_closed) && self.is_intact().unwrap_or(false)
+    }
+
+    /// Returns a ticker that other threads can use.
     pub fn ticker(&self) -> GateTicker {
         self.ticker.clone()
     }
@@ -320,8 +310,7 @@ impl Gate {
     fn remove_other_tables(&self) {
         let existing = listing::existing_tables(&self.owner_socket).unwrap_or_default();
         for (table, _) in existing.into_iter().filter(|(table, _)| !self.mode.tables().contains(table)) {
-            // A failure is harmless: a copy that an nft process still owns is either dormant, or is removed when that
-            // process exits.
+            // A failure is harmless: a copy that an nft process still owns is dormant.
             if let Err(error) = change_tables(&self.owner_socket, &[table], NftBatch::delete_table) {
                 tracing::debug!("{error}");
             }
@@ -488,14 +477,6 @@ fn change_tables(owner: &Netlink, tables: &[TableId], add_messages: impl Fn(&mut
         add_messages(&mut batch);
     }
     commit_batch(owner, batch)
-}
-
-/// Makes an interface answer ARP only for its own addresses. Otherwise a second interface on the same network would
-/// answer for a closed address.
-fn enable_arp_ignore(interface: &str) -> Result<()> {
-    sysctl::enable_arp_ignore(interface).and_then(|()| sysctl::check_arp_ignore(interface)).map_err(|error| {
-        anyhow!("{error:#}: a second interface on the same network may answer ARP for a virtual IP that must be silent")
-    })
 }
 
 #[cfg(test)]

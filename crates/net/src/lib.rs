@@ -1,7 +1,7 @@
 //! Virtual IPs: netlink, the address gate, announcements, address probes and ICMP.
 //!
 //! The crate uses its own sockets to talk to the kernel. It starts no program, and writes no file except the interface
-//! settings that R-LEASE-11, R-LEASE-13 and R-LEASE-16 need. Its functions make short system calls and may be called
+//! settings that R-LEASE-11 and R-LEASE-16 need, and their original values. Its functions make short system calls and may be called
 //! from any thread. Only [`watch`] needs a tokio runtime, and only [`probe`] has a thread of its own.
 #![deny(unsafe_code)]
 
@@ -32,7 +32,7 @@ mod sysctl;
 pub use address::AddressAgent;
 pub use announce::{ANNOUNCE_BURST, Announcer};
 pub use carrier::Carrier;
-pub use gate::{Gate, GateMode, GateReport, GateTicker, TickOutcome};
+pub use gate::{Gate, GateMode, GateTicker, TickOutcome};
 pub use held::HeldAddresses;
 pub use icmp::Pinger;
 pub use interface_cache::InterfaceCache;

@@ -22,7 +22,7 @@ pub use port::PortGuard;
 pub use traffic_block::TrafficBlock;
 pub use transaction::{GateError, commit_batch};
 
-/// The name of the netdev gate in a saved rule set, and in earlier releases.
+/// The name of the netdev gate as nft reads it from a saved rule set, and in earlier releases.
 pub const SAVED_GATE_TABLE: &str = "hearth";
 /// The name of the netdev gate. [`owned`] explains the trailing space.
 pub const OWNED_GATE_TABLE: &str = "hearth ";
@@ -51,6 +51,7 @@ pub const NEW_RULE: u16 = NFTABLES_SUBSYSTEM | 6;
 pub const GET_RULE: u16 = NFTABLES_SUBSYSTEM | 7;
 pub const DEL_RULE: u16 = NFTABLES_SUBSYSTEM | 8;
 pub const NEW_SET: u16 = NFTABLES_SUBSYSTEM | 9;
+pub const DEL_SET: u16 = NFTABLES_SUBSYSTEM | 11;
 pub const NEW_ELEMENT: u16 = NFTABLES_SUBSYSTEM | 12;
 pub const GET_ELEMENT: u16 = NFTABLES_SUBSYSTEM | 13;
 pub const DEL_ELEMENT: u16 = NFTABLES_SUBSYSTEM | 14;
@@ -124,12 +125,13 @@ pub const ADDRESS_FAMILIES: [AddressFamilySets; 3] = [V4, V6, LINK_LOCAL];
 /// The differences between the rules for received and for sent packets.
 #[derive(Clone, Copy, PartialEq)]
 struct Direction {
+    /// The name of the chain. nft 0.9.8 cannot load a saved chain called `in` or `out`.
     chain: &'static str,
     interface_name: u32,
 }
 
-const INCOMING: Direction = Direction { chain: "in", interface_name: libc::NFT_META_IIFNAME as u32 };
-const OUTGOING: Direction = Direction { chain: "out", interface_name: libc::NFT_META_OIFNAME as u32 };
+const INCOMING: Direction = Direction { chain: "incoming", interface_name: libc::NFT_META_IIFNAME as u32 };
+const OUTGOING: Direction = Direction { chain: "outgoing", interface_name: libc::NFT_META_OIFNAME as u32 };
 
 impl Direction {
     /// Returns the offset of this node's address in the network header.
@@ -144,7 +146,9 @@ const ARMED_SET: &str = "ticks";
 /// The set that holds [`FLAG_KEY`] while the node's lease is valid.
 const ALIVE_SET: &str = "alive";
 /// The set that holds [`FLAG_KEY`] while another table acts as the gate, so that this one drops nothing.
-pub const BYPASS_SET: &str = "bypass";
+pub const BYPASS_SET: &str = "bypassed";
+/// The name of that set in release 0.3.0, which is a keyword in nft 0.9.8.
+const OLD_BYPASS_SET: &str = "bypass";
 /// The only element of the sets that serve as boolean flags.
 const FLAG_KEY: u32 = 1;
 
@@ -252,7 +256,8 @@ impl NftBatch {
     /// Creates a table of the gate, or takes over one whose owner is gone.
     pub fn create_gate_table(&mut self, flags: u32) {
         const USER_DATA: u16 = 6;
-        let comment = saved::GATE_COMMENT.as_bytes();
+        let comment = if self.family == NETDEV { saved::NETDEV_GATE_COMMENT } else { saved::FALLBACK_GATE_COMMENT };
+        let comment = comment.as_bytes();
         self.add_message(NEW_TABLE, CREATE, "its table".into(), |message| {
             message.number(2, flags);
             // One entry in the format of libnftnl: type, length and text.
@@ -295,6 +300,11 @@ impl NftBatch {
             let byte_order: u32 = if [MARK_KEY, NAME_KEY].contains(&key) { 1 } else { 2 };
             message.attribute(13, &[[0, 4].as_slice(), &byte_order.to_ne_bytes()].concat());
         });
+    }
+
+    /// Deletes a set that no rule uses.
+    fn delete_set(&mut self, name: &str) {
+        self.add_message(DEL_SET, 0, format!("removing the old set {name}"), |message| message.text(SET_NAME, name));
     }
 
     pub fn flush_set(&mut self, set: &str) {

@@ -2,7 +2,9 @@
 
 use crate::link_request::send_link_request;
 use anyhow::{Result, bail};
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 
 /// The IPv4 settings that netlink can change, with their `IPV4_DEVCONF_*` numbers of linux/ip.h.
 const NETLINK_SETTINGS: [(&str, u16); 5] =
@@ -62,21 +64,69 @@ pub fn hides_other_addresses(arp_ignore: u32) -> bool {
     matches!(arp_ignore, 1 | 2 | 8)
 }
 
-/// Sets `arp_ignore` to 1, unless its value already hides the addresses of other interfaces.
-pub(crate) fn enable_arp_ignore(interface: &str) -> Result<()> {
-    match read("ipv4", interface, "arp_ignore")? {
-        Some(current) if !hides_other_addresses(current) => set("ipv4", interface, "arp_ignore", 1),
-        _ => Ok(()),
-    }
+/// The IPv4 settings that hearthd has changed on interfaces that are not its own.
+#[derive(Debug, Default)]
+pub(crate) struct BorrowedSettings {
+    /// The original and the new value, by interface and name.
+    values: BTreeMap<(String, String), (u32, u32)>,
+    /// The file from which the next daemon learns the original values.
+    path: Option<PathBuf>,
 }
 
-/// Fails if the value of `arp_ignore` for all interfaces defeats that of `interface`. The kernel uses the higher one.
-pub(crate) fn check_arp_ignore(interface: &str) -> Result<()> {
-    match (read("ipv4", "all", "arp_ignore")?, read("ipv4", interface, "arp_ignore")?) {
-        (Some(all), Some(own)) if all > own && !hides_other_addresses(all) => {
-            bail!("net.ipv4.conf.all.arp_ignore is {all}, which overrides the value of {interface} (set it to 0 or 1)")
+impl BorrowedSettings {
+    /// Reads the settings that a previous daemon has listed in `path`, and lists all further ones there.
+    pub(crate) fn keep_in(&mut self, path: PathBuf) {
+        let parse = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
+            [interface, name, old, new] => {
+                Some(((interface.into(), name.into()), (old.parse().ok()?, new.parse().ok()?)))
+            }
+            _ => None,
+        };
+        self.values.extend(std::fs::read_to_string(&path).unwrap_or_default().lines().filter_map(parse));
+        self.path = Some(path);
+    }
+
+    /// Changes a setting to `value`, unless `is_sufficient` accepts its current value.
+    pub(crate) fn require(
+        &mut self,
+        interface: &str,
+        name: &str,
+        value: u32,
+        is_sufficient: fn(u32) -> bool,
+    ) -> Result<()> {
+        let Some(current) = read("ipv4", interface, name)?.filter(|current| !is_sufficient(*current)) else {
+            return Ok(());
+        };
+        self.values.insert((interface.to_owned(), name.to_owned()), (current, value));
+        self.save();
+        set("ipv4", interface, name, value)
+    }
+
+    /// Restores the settings for whose interface and name `is_selected` returns true, unless another program has changed them.
+    pub(crate) fn restore(&mut self, is_selected: impl Fn(&str, &str) -> bool) {
+        let count = self.values.len();
+        self.values.retain(|(interface, name), (old, new)| {
+            if !is_selected(interface, name) {
+                return true;
+            }
+            if read("ipv4", interface, name).is_ok_and(|current| current == Some(*new))
+                && let Err(error) = set("ipv4", interface, name, *old)
+            {
+                tracing::warn!("{error:#}");
+            }
+            false
+        });
+        if self.values.len() < count {
+            self.save();
         }
-        _ => Ok(()),
+    }
+
+    fn save(&self) {
+        let line = |((interface, name), (old, new)): (&(String, String), &(u32, u32))| {
+            format!("{interface} {name} {old} {new}\n")
+        };
+        // Without the file, a setting merely keeps its value if the daemon is killed.
+        let _ = self.path.as_ref().map(|path| std::fs::write(path, self.values.iter().map(line).collect::<String>()));
     }
 }
 

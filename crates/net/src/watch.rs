@@ -41,8 +41,8 @@ pub enum NetEvent {
     /// A watched interface was created, deleted, renamed, set up or down, or has joined or left a bridge or bond. The
     /// receiver must reconfigure the gate, and determine the interface of each virtual IP again.
     InterfacesChanged,
-    /// The same has happened to these interfaces, which matter only because the gate must filter them too.
-    OtherInterfacesChanged(BTreeSet<String>),
+    /// The same has happened to other interfaces, which matter only because the gate must filter them too.
+    OtherInterfacesChanged,
     /// An address was added or removed, on a watched interface or in the network of a virtual IP. The receiver must
     /// determine the interface of each virtual IP again.
     AddressesChanged,
@@ -129,9 +129,6 @@ impl NetworkWatcher {
 
             let changes = self.cache.with_tracker(|tracker, _| tracker.take_changes())?;
             self.events.extend(changes.events);
-            if !changes.other_interfaces.is_empty() {
-                self.events.push(NetEvent::OtherInterfacesChanged(changes.other_interfaces));
-            }
             self.disturbed_ips.extend(changes.disturbed_ips);
             if changes.has_lost_events {
                 self.disturbed_ips.extend(self.held.addresses());

@@ -50,6 +50,7 @@ pub use daemon::{exit, run, supervise, wait_for_names};
 pub use fencing::devices::preview_fencing as foreseen_fences;
 pub use fencing::slots;
 pub use fencing::timeouts::read_fence_timeouts;
+pub use fencing::watchdog::refusal_reason as watchdog_refusal;
 pub use hearth_agents::http;
 pub use hearth_agents::script::{ActionSupport, CallingConvention, ScriptSource};
 pub use hearth_net::looks_like_virtual_ip;

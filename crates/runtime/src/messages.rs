@@ -84,8 +84,8 @@ pub(crate) enum LoopMessage {
     ClientList(Vec<u8>),
     /// An interface for heartbeats or virtual IPs was added, removed or changed.
     InterfacesChanged,
-    /// These interfaces, which only the address gate is concerned with, were added, removed or changed.
-    OtherInterfacesChanged(std::collections::BTreeSet<String>),
+    /// Interfaces with which only the address gate is concerned were added, removed or changed.
+    OtherInterfacesChanged,
     /// A query whether a valid configuration would harm the running cluster. The response has one line for each reason
     /// to refuse it.
     ReloadQuery(Box<ReloadQuery>),

@@ -4,7 +4,7 @@
 //! Text is masked where it leaves the process: in the log, the control socket, stored events, alerts, and the stdout and stderr of
 //! `hearth`. Code that formats a message does not mask it.
 
-use hearth_config::{Config, FileKind, Secrets, Sources, contains_secret};
+use hearth_config::{Config, FileKind, Secrets, Sources, contains_secret, json_strings};
 use hearth_controller::{AddressReport, Input, ProviderState};
 use hearth_types::OpOutcome;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -59,9 +59,25 @@ pub(crate) fn has_secrets_in_names() -> bool {
     HAS_SECRETS_IN_NAMES.load(Ordering::Relaxed)
 }
 
-/// Masks the secrets in text or JSON, with one asterisk for each byte of a secret.
+/// Masks the secrets in text, with one asterisk for each byte of a secret. If the text consists of JSON objects or arrays,
+/// only their strings are masked.
 pub fn mask(text: &str) -> String {
-    snapshot().mask(text)
+    let mut documents = serde_json::Deserializer::from_str(text).into_iter::<serde::de::IgnoredAny>();
+    let is_json = text.starts_with(['{', '[']) && documents.all(|document| document.is_ok());
+    if is_json { mask_json(text) } else { snapshot().mask(text) }
+}
+
+/// Masks the secrets in the strings of valid JSON.
+pub(crate) fn mask_json(json: &str) -> String {
+    snapshot().mask_json(json)
+}
+
+/// Remembers the secrets in the resource names that stored JSON contains. Returns true if there are any.
+pub(crate) fn collect_names_in_json(json: &str) -> bool {
+    let strings = json_strings(json).map(|(_, text)| text).filter(|text| text.contains("::"));
+    let (documents, texts): (Vec<String>, Vec<String>) = strings.partition(|text| text.starts_with(['{', '[']));
+    let has_secret = collect_names(texts.iter().flat_map(|text| text.split_whitespace()));
+    documents.iter().fold(has_secret, |has_secret, document| collect_names_in_json(document) | has_secret)
 }
 
 /// Restores the masked names in a request.
@@ -98,4 +114,18 @@ pub(crate) fn mask_program_output(input: &mut Input) {
 /// Masks the output of a program that does not pass through the controller.
 pub(crate) fn mask_external(text: &str) -> String {
     snapshot().mask_external(text.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Harm: after a restart, part of the stored JSON counts as a password, and the status cannot be parsed.
+    #[test]
+    fn names_in_a_stored_state_are_decoded_before_they_are_collected() {
+        let note = serde_json::json!({ "failed": "svc::--password=made-up-sesame" }).to_string();
+        assert!(collect_names_in_json(&serde_json::json!({ "notes": { "failures": note } }).to_string()));
+        assert_eq!(mask("svc::--password=made-up-sesame\\"), "svc::--password=**************\\");
+        assert_eq!(mask("[\"made-up-sesame!\", 1]\n{}\n"), "[\"**************!\", 1]\n{}\n");
+    }
 }

@@ -36,3 +36,17 @@ impl AddressSpec {
         matches!(self.ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
     }
 }
+
+/// The shortest interval between two renewals of the kernel lifetime of an address, unless that lifetime is the only
+/// protection against two owners.
+///
+/// Each renewal is an event for every program that watches the addresses, and ntpd binds to a new address only after 3 s
+/// without one.
+pub const LIFETIME_RENEWAL_INTERVAL: core::time::Duration = core::time::Duration::from_secs(5);
+
+/// Returns the time from `now` to the next multiple of `interval`. All addresses are renewed at such times, so that the events
+/// of different addresses coincide.
+pub fn time_to_next_renewal(now: crate::Timestamp, interval: core::time::Duration) -> core::time::Duration {
+    let interval = (interval.as_nanos() as u64).max(1);
+    core::time::Duration::from_nanos(interval - now.0 % interval)
+}

@@ -388,3 +388,14 @@ fn resources_of_a_crm_file_are_described_by_their_constraints() {
     }
     assert!(!text.contains("auto_failback") && !text.contains("haresources"), "{text}");
 }
+
+/// Harm: the operator follows the advice to use root, although the file is simply not a configuration.
+#[test]
+fn a_binary_file_gets_no_advice_to_use_root() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("ha.cf"), b"\x7fELF\0\0\0\0\0\0\0\0\0\x03").unwrap();
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_hearth"));
+    let stderr = command.args(["check", "-d"]).arg(directory.path()).output().unwrap().stderr;
+    let stderr = String::from_utf8(stderr).unwrap();
+    assert!(stderr.contains("NUL bytes") && !stderr.contains("as root"), "{stderr}");
+}

@@ -204,3 +204,21 @@ fn unfenced_takeover_and_encryption_are_carried_over() {
     assert_eq!(code, Some(0), "{output}");
     assert!(files.contains("unfenced_takeover yes\n") && files.contains("1 aes-siv "), "{output}");
 }
+
+/// Harm: the import succeeds, but its files check for other text than the original, or hearthd refuses them.
+#[test]
+fn invalid_utf8_and_exceeded_limits_are_refused() {
+    let conf = KEEPALIVED_CONF.replace("PRIORITY", "90");
+    let latin1: Vec<u8> = conf.replace("killall -0 haproxy", "grep -q Men? /srv/page").into_bytes();
+    let latin1 = latin1.into_iter().map(|byte| if byte == b'?' { 0xfc } else { byte }).collect();
+    let addresses: String =
+        (0..3000).map(|number| format!("10.1.{}.{}/16\n", number / 200, number % 200 + 1)).collect();
+    let too_large = conf.replace("192.0.2.50/24", &addresses).into_bytes();
+
+    for (bytes, reason) in [(latin1, "k.conf:2: script: this line is not valid UTF-8"), (too_large, "too large")] {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("k.conf"), bytes).unwrap();
+        let (code, report) = run_import(directory.path(), &[], &["keepalived", "lb1=k.conf", "lb2"]);
+        assert!(code == Some(6) && report.contains(reason) && !directory.path().join("new").exists(), "{report}");
+    }
+}

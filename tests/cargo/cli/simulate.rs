@@ -110,3 +110,11 @@ fn file_that_check_rejects_is_not_reported_as_runnable() {
         assert!(reason["text"].as_str().unwrap().contains(expected), "{lines}: {hearthd}");
     }
 }
+
+/// Harm: a number that was meant as "no limit" uses up the memory of a production node.
+#[test]
+fn a_clone_with_too_many_instances_is_refused() {
+    let text = "primitive p Dummy\nclone c p meta globally-unique=true clone-max=999999999 clone-node-max=999999999\n";
+    let (_, stderr, code) = decode_output(&run_hearth(&["simulate"], text.as_bytes()));
+    assert!(code == Some(6) && stderr.contains("clone-max"), "{stderr}");
+}

@@ -159,7 +159,8 @@ fn an_address_on_loopback_has_a_short_lifetime_and_fails_over() {
     let (owner, standby) = start_both(&testbed);
     testbed.observe_for(crate::testbed::DEADTIME);
     let listing = run_shell(&testbed, owner, "ip -o addr show to 198.51.100.7");
-    assert!(listing.contains("valid_lft 1sec") || listing.contains("valid_lft 0sec"), "{listing}");
+    // One second outlasts the lease, and the next renewal is at most five seconds away.
+    assert!((0..=6).any(|seconds| listing.contains(&format!("valid_lft {seconds}sec"))), "{listing}");
 
     testbed.cluster.lab.power_off(owner).unwrap();
     wait_for(&testbed, "the standby has the address", || has_address(&testbed, standby, "198.51.100.7"));

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// The files that make up the stored state. The recording in the same directory is not part of it.
-const STATE_FILES: [&str; 2] = ["state", "log"];
+const STATE_FILES: [&str; 3] = ["state", "spare", "log"];
 
 fn host_subdirectory(testbed: &Testbed, name: &str, subdirectory: &str) -> PathBuf {
     let directory = testbed.cluster.lab.host_dir(name).join(subdirectory);
@@ -119,7 +119,9 @@ fn standby_with_a_damaged_state_rejoins_by_itself() {
         let mut testbed = Testbed::start_with_address("");
         testbed.cluster.lab.power_off("b").unwrap();
         let state_dir = host_subdirectory(&testbed, "b", "state");
-        fs::OpenOptions::new().append(true).open(state_dir.join("state")).unwrap().write_all(b"x").unwrap();
+        for copy in ["state", "spare"] {
+            fs::OpenOptions::new().append(true).open(state_dir.join(copy)).unwrap().write_all(b"x").unwrap();
+        }
         let damaged = fs::read(state_dir.join("state")).unwrap();
 
         let from = power_on_and_start(&mut testbed, "b");

@@ -29,7 +29,11 @@ fn new_pair(prepare: &str) -> Testbed {
 fn fill_disk(testbed: &Testbed, node: &str, directory: &str) {
     let fill_blocks = format!("cat /dev/zero >>{directory}/fill");
     let fill_inodes = format!("for n in $(seq 200); do touch {directory}/fill-$$-$n || break; done");
-    let steps = format!("fallocate -l 1G {directory}/big; {fill_blocks}; sync -f {directory}; {fill_blocks}");
+    // Btrfs releases unused reservations at a sync, so that smaller writes fit again.
+    let fill_gaps = format!(
+        "for size in 64K 4K 4K; do dd if=/dev/zero of={directory}/fill bs=$size oflag=append conv=notrunc; sync -f {directory}; done"
+    );
+    let steps = format!("fallocate -l 1G {directory}/big; {fill_blocks}; sync -f {directory}; {fill_gaps}");
     run_shell(testbed, node, &format!("exec 2>/dev/null; {steps}; {fill_inodes}"));
 
     let keep_filling =
@@ -79,6 +83,30 @@ fn r_ledger_3_full_state_disks_prevent_no_move_restart_or_failover() {
             testbed.wait_for_status(node, "the status warns about the full disk", |status| {
                 status.summary.contains(&format!("state disk of {node} is full"))
             });
+        }
+        move_restart_and_fail_over(testbed);
+    }
+}
+
+/// Harm: a backup shares the blocks of the state, so that the reserve is gone when the disk fills up later.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn r_ledger_3_the_reserve_is_renewed_after_a_snapshot() {
+    let snapshots = [
+        (MOUNT_BTRFS, "btrfs subvolume snapshot /mnt/state /mnt/state/snapshot"),
+        (MOUNT_XFS, "cd /mnt/state && mkdir backup && cp --reflink=always state spare log backup"),
+    ];
+    for (mount, snapshot) in snapshots {
+        let testbed = new_pair(mount).start_all();
+        ["a", "b"].iter().for_each(|node| run_shell(&testbed, node, snapshot));
+        for node in ["a", "b"] {
+            let list = ["sh", "-c", "cd /mnt/state && filefrag -v state spare log"];
+            let is_unshared = || !testbed.cluster.lab.host(node).unwrap().run(&list).unwrap().contains("shared");
+            assert!(
+                wait_until(TIMEOUT, Duration::from_millis(100), || is_unshared().then_some(())).is_some(),
+                "{mount}"
+            );
+            fill_disk(&testbed, node, "/mnt/state");
         }
         move_restart_and_fail_over(testbed);
     }

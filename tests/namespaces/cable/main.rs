@@ -41,6 +41,7 @@ mod groups;
 mod growth;
 mod history;
 mod hooks;
+mod host_changes;
 mod idle;
 mod idle_faults;
 mod interfaces;

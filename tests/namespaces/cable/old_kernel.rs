@@ -74,6 +74,26 @@ fn the_probe_port_is_guarded_and_a_stopped_node_keeps_no_table() {
     testbed.cluster.lab.thaw("b").unwrap();
 }
 
+/// Harm: the address is silent, the status is healthy, and nothing moves.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_node_whose_gate_does_not_open_gives_up_its_address_and_is_no_backup() {
+    let testbed = start_with_old_kernel(ADDRESS_LINE);
+    let set_arp =
+        |state| testbed.cluster.lab.host("a").unwrap().run(&["ip", "link", "set", "lo", "arp", state]).unwrap();
+    set_arp("off");
+    testbed.wait_until_served_by("b", hearth_lab::now());
+    let names_gate = |status: &hearth_control::Status| status.health != "ok" && status.summary.contains("address gate");
+    testbed.wait_for_status("b", "the status names the gate", names_gate);
+
+    let drill = || testbed.cluster.run_hearth("a", &["drill", "--dry-run"]).unwrap().stdout;
+    let has_failed_test =
+        || String::from_utf8(drill()).unwrap().contains("the address gate does not open").then_some(());
+    testbed.run_command("b", &["clear"]);
+    assert!(wait_until(TIMEOUT, Duration::from_millis(200), has_failed_test).is_some());
+    testbed.wait_for_status("b", "the readiness test names the gate", names_gate);
+}
+
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_kernel_without_netfilter_serves_and_reports_the_missing_gate() {

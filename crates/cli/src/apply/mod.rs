@@ -104,6 +104,5 @@ pub(crate) fn roll_back_config(socket: &Path, options: &RollbackOptions) -> Resu
 }
 
 fn read_sources(directory: &Path) -> Result<hearth_config::Sources, CliError> {
-    hearth_runtime::files::read_sources(directory)
-        .map_err(|error| CliError::new(Exit::Configuration, format!("cannot read {error}")).help("run it as root"))
+    hearth_runtime::files::read_sources(directory).map_err(|error| CliError::unreadable(&error))
 }

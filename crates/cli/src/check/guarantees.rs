@@ -172,6 +172,9 @@ fn describe_watchdog(config: &Config) -> Vec<String> {
         format_duration(budget)
     )];
     lines.extend(describe_early_reset(config, budget));
+    if let Some(reason) = hearth_runtime::watchdog_refusal(&watchdog.device) {
+        lines.push(format!("self-fence: NOT available on this node: {reason}; hearthd would run without a watchdog"));
+    }
     lines
 }
 

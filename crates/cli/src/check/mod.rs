@@ -35,11 +35,8 @@ pub(crate) struct CheckOptions {
 /// Checks the files in `options.directory`, and prints their diagnostics and their interpretation. Starts nothing.
 pub(crate) fn run(options: &CheckOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let directory = &options.directory;
-    let sources = files::read_sources(directory).map_err(|error| {
-        CliError::new(Exit::Configuration, format!("cannot read {error}"))
-            .help("ha.cf, haresources and authkeys must be readable files; run the command as root")
-            .help("to check another directory, run `hearth check -d DIR`")
-    })?;
+    let sources = files::read_sources(directory)
+        .map_err(|error| CliError::unreadable(&error).help("to check another directory, run `hearth check -d DIR`"))?;
 
     let mut parsed = hearth_config::parse(&sources, &files::LocalEnvironment::new(directory));
     if let Some(config) = &mut parsed.config {

@@ -105,7 +105,7 @@ fn run_simulation(options: &SimulateOptions, file: &CrmFile) -> Result<(Simulati
 
 /// Shows where every resource would run.
 pub(crate) fn run(options: &SimulateOptions, style: &OutputStyle) -> Result<Exit, CliError> {
-    let file = crm_file::read_keepalived_conf(&options.config)?;
+    let file = crm_file::read_crm_file(&options.config)?;
     let (simulation, outcome) = run_simulation(options, &file)?;
     if options.json {
         write_stdout(&json::render_simulation_json(options, &file, &simulation, &outcome))?;
@@ -118,7 +118,7 @@ pub(crate) fn run(options: &SimulateOptions, style: &OutputStyle) -> Result<Exit
 /// Explains why a resource is or is not running on a node, with the scores of all nodes.
 pub(crate) fn run_why_not(socket: &Path, options: &WhyNotOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     if let Some(path) = &options.config {
-        let file = crm_file::read_keepalived_conf(path)?;
+        let file = crm_file::read_crm_file(path)?;
         let simulation = file.start_simulation();
         let placement = simulation.placement();
         let runs_on = |member: &str| -> Vec<String> {

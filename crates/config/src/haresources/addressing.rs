@@ -109,7 +109,7 @@ impl ResourceReader<'_> {
 
     /// Returns true if a line starts with `everybody`, unless a node has that name.
     pub(super) fn is_anycast(&self, first: &Word<'_>) -> bool {
-        first.text == ANYCAST_KEYWORD && !self.nodes.all.contains(&NodeName::new(ANYCAST_KEYWORD))
+        first.text.eq_ignore_ascii_case(ANYCAST_KEYWORD) && !self.nodes.all.contains(&NodeName::new(ANYCAST_KEYWORD))
     }
 
     /// Reads an `everybody` line. Its checks are kept under the id of its first address until ha.cf has tuned them.

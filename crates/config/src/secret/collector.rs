@@ -158,16 +158,26 @@ impl Secrets {
         !self.needles.find(bytes, TextOrigin::External).is_empty()
     }
 
-    /// Returns Hearth's own text with a star for each byte of a secret. Tables stay aligned, and JSON stays valid.
+    /// Returns Hearth's own text with a star for each byte of a secret. Tables stay aligned.
     ///
     /// A password that is an ordinary word is masked only after its label, as in `--password=postgres`.
     pub fn mask(&self, text: &str) -> String {
+        self.mask_matches(text, TextOrigin::Hearth(&self.public_names))
+    }
+
+    /// Masks only the secrets that follow their labels.
+    pub(super) fn mask_labelled(&self, text: &str) -> String {
+        self.mask_matches(text, TextOrigin::Labelled)
+    }
+
+    pub(super) fn may_occur_in_own_text(&self) -> bool {
+        self.needles.may_occur_in_own_text()
+    }
+
+    fn mask_matches(&self, text: &str, origin: TextOrigin<'_>) -> String {
         let mut bytes = text.as_bytes().to_vec();
-        for mut span in self.needles.find(text.as_bytes(), TextOrigin::Hearth(&self.public_names)) {
-            // Half of a character or of an escape sequence must not remain.
-            let is_escaped = |at: usize| bytes[..at].iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1;
-            span.start -= usize::from(is_escaped(span.start));
-            span.end += usize::from(is_escaped(span.end) && bytes.get(span.end) == Some(&b'\\'));
+        for span in self.needles.find(text.as_bytes(), origin) {
+            // Half of a character must not remain.
             let start = (0..=span.start).rfind(|at| text.is_char_boundary(*at)).unwrap_or(0);
             let end = (span.end..text.len()).find(|at| text.is_char_boundary(*at)).unwrap_or(text.len());
             bytes[start..end].fill(b'*');
@@ -201,8 +211,8 @@ impl Secrets {
     pub fn restore_names(&self, json: &str) -> String {
         let mut by_mask: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for name in self.resource_names.iter().filter(|_| json.contains('*')) {
-            let string = format!("\"{}\"", name.replace('\\', "\\\\").replace('"', "\\\""));
-            by_mask.entry(self.mask(&string)).or_default().push(string);
+            let string = serde_json::to_string(name).unwrap_or_default();
+            by_mask.entry(self.mask_json(&string)).or_default().push(string);
         }
         let unique = by_mask.iter().filter(|(masked, names)| names.len() == 1 && **masked != names[0]);
         unique.fold(json.into(), |json: String, (masked, names)| json.replace(masked, &names[0]))

@@ -22,6 +22,8 @@ const DISTINCTIVE_LEN: usize = 16;
 pub(super) enum TextOrigin<'a> {
     /// Hearth, with the names that must stay readable.
     Hearth(&'a BTreeSet<String>),
+    /// Hearth, where only a secret after its label counts.
+    Labelled,
     /// Another program, which may print a secret anywhere and in any form.
     External,
 }
@@ -47,7 +49,7 @@ impl SecretPattern {
 
         // Separate arguments are printed as in haresources, in a shell or in a JSON array.
         let is_separate = separator == "::" || separator.starts_with(char::is_whitespace);
-        let separators = [separator].into_iter().chain(["::", " ", "\","].into_iter().filter(|_| is_separate));
+        let separators = [separator].into_iter().chain(["::", " "].into_iter().filter(|_| is_separate));
         let labels = separators.filter(|_| !name.is_empty()).map(|separator| format!("{name}{separator}")).collect();
 
         let is_mixed = value.contains(char::is_alphabetic) && value.contains(|c: char| !c.is_alphabetic() && c != '_');
@@ -102,6 +104,10 @@ impl SecretPatterns {
         other.buckets.into_values().flatten().for_each(|(value, needle)| self.add(value, needle));
     }
 
+    pub(super) fn may_occur_in_own_text(&self) -> bool {
+        self.own_buckets != 0
+    }
+
     /// Returns the matches in order. Overlapping matches are merged.
     pub(super) fn find(&self, text: &[u8], origin: TextOrigin<'_>) -> Vec<Range<usize>> {
         let (mut found, mut scratch) = (Vec::new(), Default::default());
@@ -114,7 +120,11 @@ impl SecretPatterns {
         let is_glued = |at: Option<usize>| at.and_then(|at| text.get(at)).is_some_and(u8::is_ascii_alphanumeric);
         for (start, byte) in text.iter().enumerate().filter(|(_, byte)| buckets >> bucket_of(**byte) & 1 == 1) {
             for (value, needle) in self.buckets.get(&bucket_of(*byte)).into_iter().flatten() {
-                let counts_anywhere = if is_external { needle.is_external } else { needle.is_distinctive };
+                let counts_anywhere = match origin {
+                    TextOrigin::Hearth(_) => needle.is_distinctive,
+                    TextOrigin::Labelled => false,
+                    TextOrigin::External => needle.is_external,
+                };
                 if !may_begin(value, &text[start..]) || !(counts_anywhere || needle.is_labelled(&text[..start])) {
                     continue;
                 }

@@ -130,13 +130,18 @@ fn a_masked_resource_name_can_be_used_in_commands() {
             "db::--password=****** failed: db said `--password=******`",
         ),
         ("dump::-q::--password::hid\"den::/srv", "dump::-q::--password::*******::/srv"),
-        (r#"{"args":["-q","--password","hid\"den","/srv"]}"#, r#"{"args":["-q","--password","********","/srv"]}"#),
-        (r#"["x::pw=für\\"]"#, r#"["x::pw=******"]"#),
         ("db::-uroot::-phidden", "db::-uroot::-p******"),
         ("a hidden line of web", "a hidden line of web"),
     ] {
         assert_eq!(secrets.mask(plain), shown);
         assert_eq!(secrets.mask(shown), shown);
+    }
+    for (plain, shown) in [
+        (r#"{"args":["-q","--password","hid\"den","/srv"]}"#, r#"{"args":["-q","--password","*******","/srv"]}"#),
+        (r#"["x::pw=für\\"]"#, r#"["x::pw=*****"]"#),
+    ] {
+        assert_eq!(secrets.mask_json(plain), shown);
+        assert_eq!(secrets.mask_json(shown), shown);
     }
 
     assert_eq!(secrets.restore_names(r#"["db::--password=******"]"#), r#"["db::--password=hidden"]"#);
@@ -228,4 +233,51 @@ fn a_known_secret_is_found_however_a_program_prints_it() {
 
     let harmless = "pid 147110 true OCF_RESKEY_ip=192.0.2.1 keyfile=/etc/a.pem systemd:pg@15 http://h:80/a@b";
     assert_eq!(secrets.mask_external(harmless.as_bytes()), harmless);
+}
+
+/// Returns a document with stars in place of all free text, so that only its structure, keywords and numbers remain.
+fn structure_of(value: &serde_json::Value) -> serde_json::Value {
+    use serde_json::Value;
+    match value {
+        Value::String(text) if text.contains(' ') || text.contains("::") => Value::Null,
+        Value::Array(values) => values.iter().map(structure_of).collect(),
+        Value::Object(members) => members.iter().map(|(name, value)| (name.clone(), structure_of(value))).collect(),
+        other => other.clone(),
+    }
+}
+
+proptest::proptest! {
+    #![proptest_config(proptest::test_runner::Config { failure_persistence: None, ..Default::default() })]
+
+    /// Harm: a password makes `hearth status` unreadable, or is visible in it.
+    #[test]
+    fn json_keeps_its_structure_whatever_the_password(
+        password in r#"[a-z0-9"\\'{}\[\]ü\n\t-]{1,24}|1234567890123456|may_be_replaced_|failover-in-progress"#
+    ) {
+        let name = format!("db::--password={password}");
+        let mut secrets = Secrets::default();
+        secrets.add_name(&name);
+        let document = serde_json::json!({
+            "may_be_replaced_": [1_234_567_890_123_456_u64, true, null, "failover-in-progress"],
+            "id": name,
+            "failures": [{ "text": format!("\"{name}\" has failed\\") }, { "text": format!("stop {name}") }],
+        });
+
+        for json in [document.to_string(), format!("{document:#}")] {
+            let masked: serde_json::Value = serde_json::from_str(&secrets.mask_json(&json)).unwrap();
+            proptest::prop_assert_eq!(structure_of(&masked), structure_of(&document));
+            proptest::prop_assert_eq!(masked["id"].as_str(), Some(&*secrets.mask(&name)));
+        }
+    }
+}
+
+/// Harm: a password that is an ordinary word stays visible as a member or as a separate argument.
+#[test]
+fn json_values_are_masked_after_their_labels() {
+    let mut secrets = Secrets::default();
+    secrets.add_name("db::--password::started");
+    secrets.add_command("passwd=stopped");
+    let json = r#"{"args":["--password","started"],"passwd":"stopped","states":["started","stopped"]}"#;
+    let expected = r#"{"args":["--password","*******"],"passwd":"*******","states":["started","stopped"]}"#;
+    assert_eq!(secrets.mask_json(json), expected);
 }

@@ -29,7 +29,7 @@ impl Node {
     }
 
     /// Turns the last write of this input into a state file if an earlier write of this input is one. The driver then
-    /// writes only that file, and a takeover waits for two disk syncs instead of four.
+    /// writes only that file, and a takeover waits for one disk sync instead of two.
     fn fold_log_into_state(&mut self) {
         let mut writes = self.fx.out.iter_mut().filter_map(|output| match output {
             Output::Persist { state, log, .. } => Some((state, log)),

@@ -236,6 +236,9 @@ fn split_sections<'a>(text: &'a str, diagnostics: &mut Diagnostics) -> (Vec<Dire
         let entry = Directive { name: name.text.to_lowercase(), value, span: line.span() };
 
         let is_one_of = |names: &[&str]| names.contains(&entry.name.as_str());
+        if entry.name != "comment" {
+            diagnostics.report_invalid_utf8(entry.text(), entry.value.span());
+        }
         if at.is_none() && entry.name != "supervised" {
             let diagnostic = BalancerDiagnostic::error(
                 "no-equals-sign",

@@ -103,6 +103,18 @@ fn unambiguous_mistakes_are_accepted() {
     }
 }
 
+/// Harm: a letter in Latin-1 is replaced, so no response matches and every real server is removed.
+#[test]
+fn a_value_that_is_not_utf8_is_refused() {
+    let lines = "virtual=192.0.2.1:80\n  real=192.0.2.2:80 gate\n  comment=B\u{fffd}ro\n";
+    parse_servers(lines);
+    let long = parse(&format!("{lines}  receive=\"Men\u{fffd}\"\n"));
+    let short = "serve 192.0.2.1:80 dr 192.0.2.2 check http / Men\u{fffd}\n";
+    for parsed in [long, hearth_director::short::parse(short, &FakeEnvironment)] {
+        assert!(parsed.balancer.is_none() && parsed.diagnostics.iter().any(|diagnostic| diagnostic.code == "not-utf8"));
+    }
+}
+
 /// Harm: a real server that passes ldirectord's check was checked with another protocol, path or timeout, and removed.
 #[test]
 fn a_check_uses_the_protocol_path_and_timeout_of_ldirectord() {

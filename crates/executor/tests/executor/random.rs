@@ -39,7 +39,7 @@ fn arbitrary_step() -> impl Strategy<Value = ScenarioStep> {
         12 => any::<usize>().prop_map(ScenarioStep::Finish),
         4 => (any::<usize>(), 0..3u8).prop_map(|(index, kind)| ScenarioStep::Fail(index, kind)),
         2 => (0..5u8).prop_map(ScenarioStep::SetPermissions),
-        2 => (0..TEST_ADDRESSES.len(), 0..4u8).prop_map(|(index, change)| ScenarioStep::ChangeAddress(index, change)),
+        2 => (0..TEST_ADDRESSES.len(), 0..5u8).prop_map(|(index, change)| ScenarioStep::ChangeAddress(index, change)),
         2 => (0..TEST_ADDRESSES.len(), any::<bool>()).prop_map(|(index, clear)| ScenarioStep::ConflictProbe(index, clear)),
         2 => any::<usize>().prop_map(ScenarioStep::ServiceDies),
         4 => Just(ScenarioStep::DeliverReports),
@@ -112,6 +112,7 @@ fn apply_step(fixture: &mut ExecutorFixture, step: &ScenarioStep) {
             let changes = [
                 AddressChange::Removed,
                 AddressChange::Expired,
+                AddressChange::Silenced,
                 AddressChange::LifetimeChanged,
                 AddressChange::InterfaceGone,
             ];

@@ -76,7 +76,7 @@ impl AddressAgent {
             bail!("it is on {} instead of {}", link.name, home.name);
         }
 
-        super::promote_secondaries(link, spec.ip)?;
+        self.protect_secondaries(link, address)?;
         self.adopted().insert(spec.into(), AdoptedAddress { index: address.index, is_gated: false });
         Ok(())
     }

@@ -125,7 +125,7 @@ impl AddressAgent {
         min_remaining: Duration,
         not_after: Timestamp,
     ) -> Vec<String> {
-        queue.urgency_margin = min_remaining / 2;
+        queue.urgency_margin = min_remaining / 4;
         let now = Instant::now();
         let is_distant = |expiry: Instant| expiry.saturating_duration_since(now) > min_remaining;
         if queue.expiries.front().is_none_or(|(expiry, _)| expiry.is_some_and(is_distant)) {
@@ -137,7 +137,7 @@ impl AddressAgent {
                 expiry.is_none_or(|expiry| expiry.saturating_duration_since(now) <= duration)
             })
         };
-        let due = count_within(min_remaining).min(count_within(min_remaining / 2) + MAX_EARLY_RENEWALS);
+        let due = count_within(min_remaining).min(count_within(queue.urgency_margin) + MAX_EARLY_RENEWALS);
 
         let mut errors = Vec::new();
         for (old_expiry, ip) in queue.expiries.drain(..due).collect::<Vec<_>>() {

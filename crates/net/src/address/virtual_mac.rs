@@ -4,7 +4,7 @@ use super::{AddressAgent, to_outcome};
 use crate::link::{Link, NetworkSnapshot};
 use crate::link_request::send_link_request;
 use crate::netlink::CREATE;
-use crate::sysctl;
+use crate::sysctl::{self, BorrowedSettings};
 use anyhow::{Context, Result, anyhow, bail};
 use hearth_types::{AddressSpec, OpAction, OpOutcome, VirtualMac};
 use std::collections::BTreeMap;
@@ -48,7 +48,10 @@ impl AddressAgent {
     /// new interface shortly after it appears.
     pub fn restore_virtual_mac_settings(&self) -> Vec<String> {
         let virtual_macs = self.virtual_macs();
-        let errors = virtual_macs.started.values().filter_map(|spec| apply_sysctl_settings(spec).err());
+        let errors = virtual_macs
+            .started
+            .values()
+            .filter_map(|spec| apply_sysctl_settings(spec, &mut self.borrowed_settings()).err());
         errors.map(|error| format!("{error:#}")).collect()
     }
 
@@ -102,7 +105,7 @@ impl AddressAgent {
             })?,
         }
 
-        apply_sysctl_settings(spec)?;
+        apply_sysctl_settings(spec, &mut self.borrowed_settings())?;
         send_link_request(libc::RTM_SETLINK, 0, libc::IFF_UP as u32, name, |_| {})
             .with_context(|| format!("cannot bring {name} up"))?;
         self.virtual_macs().started.insert(name.clone(), spec.clone());
@@ -111,15 +114,19 @@ impl AddressAgent {
 
     fn stop_virtual_mac(&self, spec: &VirtualMac) -> Result<()> {
         self.virtual_macs().started.retain(|_, started| started != spec);
-        if !self.snapshot()?.link(&spec.name).is_some_and(|link| is_virtual_mac_link(link, spec)) {
-            return Ok(());
+        if self.snapshot()?.link(&spec.name).is_some_and(|link| is_virtual_mac_link(link, spec))
+            && let Err(error) = send_link_request(libc::RTM_DELLINK, 0, 0, &spec.name, |_| {})
+            && error.raw_os_error() != Some(libc::ENODEV)
+        {
+            bail!("cannot delete {}: {error}", spec.name);
         }
-        match send_link_request(libc::RTM_DELLINK, 0, 0, &spec.name, |_| {}) {
-            Err(error) if error.raw_os_error() != Some(libc::ENODEV) => {
-                bail!("cannot delete {}: {error}", spec.name)
-            }
-            _ => Ok(()),
-        }
+
+        let virtual_macs = self.virtual_macs();
+        let is_parent_needed = virtual_macs.started.values().any(|other| other.parent == spec.parent);
+        self.borrowed_settings().restore(|interface, name| {
+            interface == spec.name || (interface == spec.parent && name.starts_with("arp_") && !is_parent_needed)
+        });
+        Ok(())
     }
 
     fn inspect_virtual_mac(&self, action: OpAction, spec: &VirtualMac) -> Result<bool> {
@@ -128,7 +135,7 @@ impl AddressAgent {
             return Ok(false);
         };
         self.virtual_macs().started.insert(spec.name.clone(), spec.clone());
-        let settings = apply_sysctl_settings(spec);
+        let settings = apply_sysctl_settings(spec, &mut self.borrowed_settings());
         match action {
             OpAction::Monitor if !link.is_up() => bail!("{} is down", spec.name),
             OpAction::Monitor => settings.map(|()| true),
@@ -152,11 +159,11 @@ fn create_macvlan(spec: &VirtualMac, parent: u32) -> io::Result<()> {
     })
 }
 
-fn apply_sysctl_settings(VirtualMac { name, parent, .. }: &VirtualMac) -> Result<()> {
+fn apply_sysctl_settings(VirtualMac { name, parent, .. }: &VirtualMac, borrowed: &mut BorrowedSettings) -> Result<()> {
     // Each interface must use only its own addresses in ARP, or neighbours would learn the other one's MAC address for them.
     for interface in [name, parent] {
-        sysctl::enable_arp_ignore(interface)?;
-        sysctl::raise_to_minimum("ipv4", interface, "arp_announce", 2)?;
+        borrowed.require(interface, "arp_ignore", 1, sysctl::hides_other_addresses)?;
+        borrowed.require(interface, "arp_announce", 2, |current| current >= 2)?;
     }
 
     // Requests arrive on the virtual MAC, but the routes back to the clients use the parent.

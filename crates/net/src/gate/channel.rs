@@ -34,7 +34,10 @@ impl TickChannel {
         Ok(match family {
             rules::INET => {
                 let protocol = Protocol::from(libc::IPPROTO_RAW);
-                TickChannel::Inet(Socket::new(Domain::IPV4, Type::RAW.nonblocking(), Some(protocol))?)
+                let socket = Socket::new(Domain::IPV4, Type::RAW.nonblocking(), Some(protocol))?;
+                // A routing rule for packet marks could otherwise send the ticks to another interface.
+                socket.bind_device(Some(b"lo"))?;
+                TickChannel::Inet(socket)
             }
             rules::ARP => TickChannel::Arp(packet::open_sender()?, Netlink::open(SockProtocol::NetlinkNetFilter, 0)?),
             _ => TickChannel::Netdev(packet::open_sender()?),
@@ -51,7 +54,7 @@ impl TickChannel {
         // A busy kernel leaves received packets to ksoftirqd. If the tick were armed after the caller has read the clock, the
         // node could answer ARP after the end of its lease.
         let deadline = Instant::now() + rules::arm_timeout(lease) / 4;
-        while !fallback::is_arp_armed(netlink, number)? {
+        while !fallback::is_armed(netlink, (rules::ARP, fallback::TABLE), number)? {
             if Instant::now() >= deadline {
                 return Ok(false);
             }

@@ -4,7 +4,7 @@ use super::{GateError, commit_batch};
 use crate::netlink::Netlink;
 use crate::rules::{
     ARP, GateRules, INET, NETDEV, NftBatch, OWNED_GATE_TABLE, OWNER_PERSIST, SAVED_GATE_TABLE, TableFamily, fallback,
-    with_supported_sets,
+    saved, with_supported_sets,
 };
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::socket::SockProtocol;
@@ -14,9 +14,14 @@ use std::time::Duration;
 /// The family and name of an nftables table.
 pub(super) type TableId = (TableFamily, &'static str);
 
-/// The tables of all modes, and the netdev table of earlier releases and saved rule sets.
-pub(super) const ALL_GATE_TABLES: [TableId; 4] =
-    [(NETDEV, OWNED_GATE_TABLE), (INET, fallback::TABLE), (ARP, fallback::TABLE), (NETDEV, SAVED_GATE_TABLE)];
+/// The tables of all modes, and the netdev tables of earlier releases and saved rule sets.
+pub(super) const ALL_GATE_TABLES: [TableId; 5] = [
+    (NETDEV, OWNED_GATE_TABLE),
+    (INET, fallback::TABLE),
+    (ARP, fallback::TABLE),
+    (NETDEV, SAVED_GATE_TABLE),
+    (NETDEV, saved::GATE_COPY_TABLE),
+];
 
 /// The time that a slow machine needs to rebuild the chains of one interface.
 const REBUILD_TIME_PER_INTERFACE: Duration = Duration::from_millis(1);

@@ -66,7 +66,7 @@ fn check_restore_and_upgrade(mode: GateMode, table: &str) {
 
     // A newer daemon that can protect the table replaces it.
     let mut newer = Gate::open(lease).unwrap();
-    assert!(newer.configure(&[ip], &[]).unwrap().was_rebuilt);
+    assert!(newer.configure(&[ip], &[]).unwrap());
     assert_eq!(newer.tick(&served, &|| lease).unwrap(), TickOutcome::Renewed(lease * 15 / 16));
     assert_eq!(listing::existing_tables(&newer.owner_socket).unwrap(), [(newer.mode.tables()[0], true)]);
     newer.uninstall().unwrap();

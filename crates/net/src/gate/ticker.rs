@@ -1,13 +1,17 @@
 //! Sends ticks, the marked packets that keep the address gate open for a limited time (R-LEASE-8).
 
-use super::GateMode;
 use super::channel::TickChannel;
-use crate::rules;
+use super::mode::{self, GateMode};
+use super::{GateError, listing};
+use crate::rules::{self, fallback};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+
+/// The number of packets that a test sends to a table. On a busy node, one may arrive late or expire before it is seen.
+const TEST_ATTEMPTS: u32 = 20;
 
 /// The result of a tick, which is one attempt to renew the address gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +27,7 @@ pub enum TickOutcome {
 /// The sender of the ticks that keep the gate open. Clones share the sockets, and any thread may tick.
 #[derive(Clone, Debug)]
 pub struct GateTicker {
+    mode: GateMode,
     state: Arc<Mutex<TickState>>,
     lease_ns: Arc<AtomicU64>,
 }
@@ -40,13 +45,48 @@ impl GateTicker {
     pub(super) fn new(mode: GateMode, lease: Duration) -> io::Result<GateTicker> {
         let channels = mode.tables().iter().map(|(family, _)| TickChannel::open(*family)).collect::<io::Result<_>>()?;
         let state = TickState { channels, last_tick_number: RandomState::new().hash_one(0) as u32 };
-        let ticker = GateTicker { state: Arc::new(Mutex::new(state)), lease_ns: Arc::default() };
+        let ticker = GateTicker { mode, state: Arc::new(Mutex::new(state)), lease_ns: Arc::default() };
         ticker.set_lease(lease);
         Ok(ticker)
     }
 
     pub(super) fn set_lease(&self, lease: Duration) {
         self.lease_ns.store(lease.as_nanos() as u64, Ordering::SeqCst);
+    }
+
+    /// Returns the most likely reason why ticks do not reach the gate, with its remedy.
+    pub fn explain_failure(&self) -> String {
+        let remedy = match self.mode {
+            GateMode::Protected => "make sure that lo is up",
+            GateMode::Fallback => "make sure that lo is up and has ARP enabled (`ip link set lo up arp on`)",
+        };
+        format!(
+            "the address gate does not open, because its packets on lo are lost; {remedy}, or add `gate no` to ha.cf"
+        )
+    }
+
+    /// Returns false if a tick would not reach an installed gate. The test only arms a tick, which opens nothing. It has its own
+    /// sockets, so that it delays no renewal, and blocks for some tens of milliseconds.
+    ///
+    /// # Errors
+    /// The gate cannot be queried.
+    pub fn test(&self) -> Result<bool, GateError> {
+        let (socket, number) = (mode::open_socket()?, RandomState::new().hash_one(0) as u32);
+        let existing = listing::existing_tables(&socket)?;
+        for &table in self.mode.tables().iter().filter(|table| existing.contains(&(**table, true))) {
+            let channel = TickChannel::open(table.0)?;
+            let reaches_table = |attempt: u32| {
+                std::thread::sleep(Duration::from_millis(attempt.into()));
+                let lease = Duration::from_nanos(self.lease_ns.load(Ordering::SeqCst));
+                let number = number.wrapping_add(attempt);
+                let _ = channel.send(number, rules::tick_mark(lease, rules::ARM_STEP));
+                fallback::is_armed(&socket, table, number).unwrap_or(true)
+            };
+            if !(0..TEST_ATTEMPTS).any(reaches_table) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Keeps the gate open for the longest available duration that ends within the `remaining` time of the lease.

@@ -6,13 +6,13 @@
 //!
 //! ```text
 //! table inet hearth-gate {
-//!   chain in   { type filter hook prerouting priority -1000; iif lo return; RULES FOR IP }
-//!   chain out  { type filter hook postrouting priority 1000; oif lo return; RULES FOR IP }
+//!   chain incoming { type filter hook prerouting priority -1000; iif lo return; RULES FOR IP }
+//!   chain outgoing { type filter hook postrouting priority 1000; oif lo return; RULES FOR IP }
 //!   chain tick { type filter hook output priority -1000; oif != lo return; RULES FOR TICKS }
 //! }
 //! table arp hearth-gate {
-//!   chain in   { type filter hook input priority -1000; iif lo return; RULES FOR ARP }
-//!   chain out  { type filter hook output priority 1000; oif lo return; RULES FOR ARP }
+//!   chain incoming { type filter hook input priority -1000; iif lo return; RULES FOR ARP }
+//!   chain outgoing { type filter hook output priority 1000; oif lo return; RULES FOR ARP }
 //!   chain tick { type filter hook input priority -1000; iif != lo return; RULES FOR TICKS }
 //! }
 //! ```
@@ -70,9 +70,9 @@ impl NftBatch {
     }
 }
 
-/// Returns true if the `arp` table has armed the gate renewal with this number.
-pub fn is_arp_armed(socket: &Netlink, number: u32) -> io::Result<bool> {
-    set_contains(socket, (ARP, TABLE), ARMED_SET, &number.to_ne_bytes())
+/// Returns true if a gate table has armed the renewal with this number.
+pub fn is_armed(socket: &Netlink, table: (TableFamily, &str), number: u32) -> io::Result<bool> {
+    set_contains(socket, table, ARMED_SET, &number.to_ne_bytes())
 }
 
 /// Returns true if the gate is dropping the traffic of `ip` now. Without the tables, the result is false.

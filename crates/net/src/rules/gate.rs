@@ -9,17 +9,17 @@
 //!   set open-mac { type ifname }              # the virtual MACs of those addresses
 //!   set alive    { type mark; flags dynamic,timeout }       # 1, while the lease lasts
 //!   set ticks    { type ipv4_addr; flags dynamic,timeout }  # numbers of armed ticks
-//!   set bypass   { type mark; flags dynamic,timeout }       # 1, while another table is the gate
-//!   chain in  { ip daddr != BLOCK return; ip daddr != @leased4 return
-//!               ip daddr @leased4 SHUT fib daddr type local drop
-//!               arp daddr ip @leased4 SHUT arp saddr ip != @leased4 drop }
-//!   chain out { ip saddr != BLOCK return; ip saddr != @leased4 return
-//!               ip saddr @leased4 SHUT fib saddr type local drop
-//!               ip saddr @leased4 SHUT meta skuid != 4294967295 drop
-//!               arp saddr ip @leased4 SHUT drop }
-//!   chain in-eth0  { type filter hook ingress device eth0 priority -1000; jump in }
-//!   chain out-eth0 { type filter hook egress device eth0 priority 1000; jump out }
-//!   chain out-vmac { type filter hook egress device vmac priority 1000; oifname vmac SHUT drop; ... }
+//!   set bypassed { type mark; flags dynamic,timeout }       # 1, while another table is the gate
+//!   chain incoming { ip daddr != BLOCK return; ip daddr != @leased4 return
+//!                    ip daddr @leased4 SHUT fib daddr type local drop
+//!                    arp daddr ip @leased4 SHUT arp saddr ip != @leased4 drop }
+//!   chain outgoing { ip saddr != BLOCK return; ip saddr != @leased4 return
+//!                    ip saddr @leased4 SHUT fib saddr type local drop
+//!                    ip saddr @leased4 SHUT meta skuid != 4294967295 drop
+//!                    arp saddr ip @leased4 SHUT drop }
+//!   chain incoming-eth0 { type filter hook ingress device eth0 priority -1000; jump incoming }
+//!   chain outgoing-eth0 { type filter hook egress device eth0 priority 1000; jump outgoing }
+//!   chain outgoing-vmac { type filter hook egress device vmac priority 1000; oifname vmac SHUT drop; ... }
 //!   chain tick { type filter hook egress device lo priority -1001;
 //!               meta mark 0x4c000000|L<<4   update @ticks { ip saddr timeout L/16 } drop
 //!               meta mark 0x4c000000|L<<4|n ip saddr @ticks update @alive { 1 timeout n*L/16 } drop }
@@ -43,13 +43,13 @@
 //! A packet may still be queued when its address is removed, and its source is then no longer local. Packets that have
 //! a socket are therefore dropped too, or a thawed service would send its last response while another node is serving.
 //!
-//! An announcement passes `in`, because it comes from the new owner and this node must learn from it. It is never answered,
-//! because `out` drops by sender.
+//! An announcement passes `incoming`, because it comes from the new owner and this node must learn from it. It is never answered,
+//! because `outgoing` drops by sender.
 
 use super::rule::{NETWORK_HEADER, RuleBuilder};
 use super::{
     ADDRESS_FAMILIES, ALIVE_SET, ARMED_SET, ARP, AddressFamilySets, BYPASS_SET, Direction, EGRESS, FLAG_KEY,
-    HEARTH_MARK, INCOMING, INET, NftBatch, encode_identifier,
+    HEARTH_MARK, INCOMING, INET, NftBatch, OLD_BYPASS_SET, encode_identifier,
 };
 use super::{DropReason, INGRESS, LINK_LOCAL, MARK_KEY, MARK_PREFIX, NETDEV, OUTGOING, V4, V6, VIRTUAL_MAC};
 use crate::scoped::{ScopedIp, pad_interface_name};
@@ -86,6 +86,9 @@ impl NftBatch {
     pub fn add_gate(&mut self, gate: &GateRules) {
         self.create_set(ARMED_SET, V4.key, true);
         self.create_set(ALIVE_SET, MARK_KEY, true);
+        // The table may be that of an earlier release. The set is created first, because a missing one cannot be deleted.
+        self.create_set(OLD_BYPASS_SET, MARK_KEY, true);
+        self.delete_set(OLD_BYPASS_SET);
         self.create_set(BYPASS_SET, MARK_KEY, true);
         self.flush_set(BYPASS_SET);
         self.create_set(VIRTUAL_MAC.open, VIRTUAL_MAC.key, false);

@@ -4,14 +4,14 @@
 //! ```text
 //! table inet hearth-probe-PORT {              # flags owner: it ends with the process that made it
 //!   set alive { type mark; flags dynamic,timeout }
-//!   chain in { type filter hook input priority -10;
-//!              iif lo udp dport PORT meta mark MARK update @alive { 1 timeout LIFETIME } drop
-//!              tcp dport PORT 1 != @alive drop }
+//!   chain incoming { type filter hook input priority -10;
+//!                    iif lo udp dport PORT meta mark MARK update @alive { 1 timeout LIFETIME } drop
+//!                    tcp dport PORT 1 != @alive drop }
 //! }
 //! ```
 
 use super::rule::TRANSPORT_HEADER;
-use super::{ALIVE_SET, FLAG_KEY, INET, MARK_KEY, NftBatch, owned, with_supported_sets};
+use super::{ALIVE_SET, FLAG_KEY, INCOMING, INET, MARK_KEY, NftBatch, owned, with_supported_sets};
 use crate::netlink::Netlink;
 use nix::sys::socket::{SockProtocol, setsockopt, sockopt};
 use std::io;
@@ -51,9 +51,9 @@ impl PortGuard {
 
     fn add_rules(batch: &mut NftBatch, port: u16, lifetime: Duration) {
         batch.create_set(ALIVE_SET, MARK_KEY, true);
-        batch.add_protocol_chain("in", libc::NF_INET_LOCAL_IN, -10);
+        batch.add_protocol_chain(INCOMING.chain, libc::NF_INET_LOCAL_IN, -10);
         for protocol in [libc::IPPROTO_UDP, libc::IPPROTO_TCP] {
-            batch.add_rule("in", "the port", |rule| {
+            batch.add_rule(INCOMING.chain, "the port", |rule| {
                 let rule = rule.match_meta(libc::NFT_META_L4PROTO as u32, &[protocol as u8]);
                 let rule = rule.load_payload(TRANSPORT_HEADER, 2, 2).equals(&port.to_be_bytes());
                 if protocol == libc::IPPROTO_TCP {

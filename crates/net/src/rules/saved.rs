@@ -15,12 +15,20 @@ use std::io;
 pub const FULLNAT_PREFIX: &str = "hearth-fullnat-";
 /// The table flag that disables all chains.
 const DORMANT: u32 = 0x1;
-/// The comment of the gate's tables, which disables any saved copy of them.
+/// The comment of the fallback gate's tables, which disables any saved copy of them.
 ///
 /// nft prints the comment between quotes without escaping it, so the listing contains the statement `flags dormant`. A
 /// copy that is loaded from the listing therefore filters nothing. An active copy would never be renewed, and would
 /// block the virtual IPs even after Hearth has been removed from the node.
-pub const GATE_COMMENT: &str = "Active table of hearthd. A saved copy is disabled by:\"; flags dormant #";
+pub const FALLBACK_GATE_COMMENT: &str = "Active table of hearthd. A saved copy is disabled by:\"; flags dormant #";
+/// The comment of the netdev gate, which also moves a saved copy into the table [`GATE_COPY_TABLE`].
+///
+/// The copy would otherwise keep the flag `persist` but lose `owner` when nft exits. The next listing would then declare one
+/// table twice with different flags, which the kernel refuses.
+pub const NETDEV_GATE_COMMENT: &str = "Active table of hearthd. A saved copy is renamed and disabled by:\"; }; \
+    delete table netdev hearth; table netdev hearth-saved { flags dormant #";
+/// The name of the netdev gate's dormant copy.
+pub const GATE_COPY_TABLE: &str = "hearth-saved";
 
 /// A table in the kernel.
 pub struct ListedTable {
@@ -62,7 +70,8 @@ pub fn remove_saved_tables() -> io::Result<()> {
     for ListedTable { family, name, is_dormant } in tables {
         let is_saved = match (family, name.as_str()) {
             (NETDEV, SAVED_GATE_TABLE) | (INET | ARP, fallback::TABLE) => is_dormant || !has_virtual_ips,
-            (NETDEV, super::relay::TABLE | super::traffic_block::TABLE) | (INET, "hearth_portblock") => true,
+            (NETDEV, GATE_COPY_TABLE | super::relay::TABLE | super::traffic_block::TABLE)
+            | (INET, "hearth_portblock") => true,
             (INET, _) => {
                 name.strip_prefix(super::port::PORT_TABLE_PREFIX).is_some_and(|port| port.parse::<u16>().is_ok())
             }

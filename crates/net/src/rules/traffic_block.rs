@@ -4,13 +4,16 @@
 //! ```text
 //! table netdev hearth-drill {                 # flags owner: it ends with the process that made it
 //!   set cut { type mark; flags dynamic,timeout; elements = { 1 timeout SPAN } }
-//!   chain in  { type filter hook ingress device eth0 priority -2000; 1 @cut drop }
-//!   chain out { type filter hook egress device eth0 priority 2000; 1 @cut drop }
+//!   chain incoming { type filter hook ingress device eth0 priority -2000; 1 @cut drop }
+//!   chain outgoing { type filter hook egress device eth0 priority 2000; 1 @cut drop }
 //! }
 //! ```
 
 use super::transaction::{GateError, commit_batch};
-use super::{CREATE, EGRESS, ELEMENT, FLAG_KEY, INGRESS, MARK_KEY, NETDEV, NEW_ELEMENT, NftBatch, SET_NAME, owned};
+use super::{
+    CREATE, EGRESS, ELEMENT, FLAG_KEY, INCOMING, INGRESS, MARK_KEY, NETDEV, NEW_ELEMENT, NftBatch, OUTGOING, SET_NAME,
+    owned,
+};
 use crate::netlink::Netlink;
 use nix::sys::socket::SockProtocol;
 use std::io;
@@ -37,7 +40,7 @@ impl TrafficBlock {
 
         let mut batch = NftBatch::new(&format!("{TABLE}-try-{}", std::process::id()), socket.next_sequence());
         batch.create_table(0);
-        batch.add_chain("out", Some((EGRESS, 0, "lo")));
+        batch.add_chain(OUTGOING.chain, Some((EGRESS, 0, "lo")));
         batch.delete_table();
         commit_batch(&socket, batch).is_err_and(|error| error.refusal_code() != Some(libc::EPERM))
     }
@@ -79,7 +82,7 @@ impl TrafficBlock {
             });
         });
 
-        for (name, hook, priority) in [("in", INGRESS, -2000), ("out", EGRESS, 2000)] {
+        for (name, hook, priority) in [(INCOMING.chain, INGRESS, -2000), (OUTGOING.chain, EGRESS, 2000)] {
             batch.add_chain(name, Some((hook, priority, interface)));
             batch.add_rule(name, "what passes", |rule| {
                 rule.load_constant(FLAG_KEY).lookup(BLOCK_SET, false).drop();

@@ -26,8 +26,6 @@ pub(crate) struct ChangeTracker {
 #[derive(Debug, Default)]
 pub(super) struct TrackedChanges {
     pub events: Vec<NetEvent>,
-    /// The names of the unwatched interfaces that have changed.
-    pub other_interfaces: BTreeSet<String>,
     /// The addresses that the kernel or another program has added, changed or removed.
     pub disturbed_ips: BTreeSet<IpAddr>,
     /// True if any address may have been disturbed.
@@ -107,8 +105,8 @@ impl ChangeTracker {
     }
 
     pub(crate) fn has_changes(&self) -> bool {
-        let TrackedChanges { events, other_interfaces, disturbed_ips, .. } = &self.changes;
-        !(events.is_empty() && other_interfaces.is_empty() && disturbed_ips.is_empty())
+        let TrackedChanges { events, disturbed_ips, .. } = &self.changes;
+        !(events.is_empty() && disturbed_ips.is_empty())
     }
 
     /// Reports the difference between two states of an interface. Returns true if a watched carrier may have changed.
@@ -124,7 +122,7 @@ impl ChangeTracker {
                 self.has_unfinished_change = true;
                 self.report_once(NetEvent::InterfacesChanged);
             } else {
-                self.changes.other_interfaces.extend(states().map(|link| link.name.clone()));
+                self.report_once(NetEvent::OtherInterfacesChanged);
             }
         }
 

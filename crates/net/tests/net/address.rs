@@ -212,14 +212,35 @@ fn non_urgent_renewals_are_spread_over_several_calls() {
     assert_eq!((renew(200, 70), count_longer_than(150)), (Some(Vec::new()), 32));
     assert_eq!((renew(200, 70), count_longer_than(150)), (Some(Vec::new()), 40));
     assert_eq!((renew(300, 70), count_longer_than(250)), (Some(Vec::new()), 0), "no renewal is due yet");
-    assert_eq!((renew(300, 500), count_longer_than(250)), (Some(Vec::new()), 40), "all renewals are urgent");
+    assert_eq!((renew(300, 1000), count_longer_than(250)), (Some(Vec::new()), 40), "all renewals are urgent");
 
     let late = agent.repeat_last_renewal(400 * second, Duration::MAX, now()).unwrap();
     assert_eq!((late.len(), count_longer_than(350)), (40, 0), "nothing is renewed after the lease has ended");
     assert!(!agent.is_renewal_cheap(), "all are due");
-    assert_eq!((renew(400, 700), count_longer_than(350)), (Some(Vec::new()), 40), "failed renewals are retried");
+    assert_eq!((renew(400, 1400), count_longer_than(350)), (Some(Vec::new()), 40), "failed renewals are retried");
 
     agent.withdraw(specs[0].ip).unwrap();
     assert_eq!(renew(200, 70), None, "a change invalidates the queue");
     assert!(!agent.is_renewal_cheap(), "the queue must be rebuilt");
+}
+
+/// Harm: the stop of a virtual IP removes an address of the host; or the host keeps a changed setting.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn secondaries_are_promoted_until_the_settings_are_restored() {
+    let _peer = connect_pair();
+    let current = || std::fs::read_to_string("/proc/sys/net/ipv4/conf/eth0/promote_secondaries").unwrap();
+    let path = std::path::PathBuf::from(format!("{}/sysctls-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id()));
+    let new_agent = || AddressAgent::new().inspect(|agent| agent.keep_original_settings_in(path.clone())).unwrap();
+    let address = AddressSpec { prefix: Some(24), interface: Some("eth0".into()), ..spec("10.88.0.50") };
+
+    new_agent().start(&address, Some(Duration::from_secs(60)), None).unwrap();
+    assert_eq!(current(), "1\n");
+    run("ip addr add 10.88.0.1/24 dev eth0");
+
+    let successor = new_agent();
+    assert!(successor.withdraw(&address).unwrap());
+    successor.restore_original_settings();
+    std::fs::remove_file(&path).unwrap();
+    assert!(current() == "0\n" && list_addresses().contains("10.88.0.1/24"), "{}", list_addresses());
 }

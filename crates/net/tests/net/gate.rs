@@ -1,6 +1,6 @@
 //! Tests of the address gate (R-LEASE-8, R-LEASE-13).
 
-use crate::netns::{LOCAL_MAC, PeerHost, connect_pair, enter_namespace, run};
+use crate::netns::{LOCAL_MAC, PeerHost, connect_pair, enter_namespace, run, wait_until};
 use hearth_net::{Gate, GateError, GateMode, NetworkSnapshot, Pinger, ScopedIp, TickOutcome};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
@@ -39,10 +39,8 @@ pub fn interfaces() -> Vec<String> {
 
 fn install_gate() -> Gate {
     let mut gate = Gate::open(LEASE).unwrap();
-    let report = gate.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap();
+    assert!(gate.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap(), "the gate is built");
     assert_eq!(gate.mode() == GateMode::Fallback, std::env::var_os(crate::old_kernel::EXPECT_FALLBACK).is_some());
-    assert!(report.was_rebuilt);
-    assert_eq!(report.notes, Vec::<String>::new());
     gate
 }
 
@@ -339,7 +337,7 @@ fn the_gate_outlives_its_owner_and_the_next_one_takes_it_over_without_a_gap() {
 
     assert_eq!(outcome, TickOutcome::Renewed(MAX_RENEWAL));
     let open_period = Instant::now()..began + LEASE / 2;
-    assert!(second.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap().was_rebuilt);
+    assert!(second.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap());
     // Give the pings of that period time to be answered.
     crate::netns::wait_until("the renewal to expire", || Instant::now() > open_period.end + LEASE);
     is_done.store(true, Ordering::Relaxed);
@@ -353,7 +351,7 @@ fn the_gate_outlives_its_owner_and_the_next_one_takes_it_over_without_a_gap() {
     assert_eq!(missing, 0, "pings went unanswered while the table was taken over");
     assert_eq!(peer.run(|| ping_for(ip(V6), Duration::from_millis(60))), []);
     assert!(
-        !second.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap().was_rebuilt,
+        !second.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap(),
         "an unchanged gate must not be rebuilt"
     );
 }
@@ -369,18 +367,37 @@ fn new_interfaces_get_chains_and_vanished_ones_do_no_harm() {
     gate.check_integrity().unwrap();
     gate.tick(&address_set([V4]), &|| LEASE).unwrap();
     run("ip link add three type veth peer name four");
-    assert!(!gate.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap().was_rebuilt);
+    assert!(!gate.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap());
     run("ip link add one type veth peer name two");
-    gate.update_interfaces(&interfaces(), &["one".to_owned()].into()).unwrap();
+    gate.update_interfaces(&interfaces()).unwrap();
     gate.check_integrity().unwrap();
 
     let listed = std::process::Command::new("nft").args(["list", "ruleset", "netdev"]).output().unwrap();
     let listed = String::from_utf8(listed.stdout).unwrap();
-    for chain in ["in-one", "out-one", "in-two", "in-three", "out-four", "tick"] {
+    for chain in ["incoming-one", "outgoing-one", "incoming-two", "incoming-three", "outgoing-four", "tick"] {
         assert!(listed.contains(&format!("chain {chain} ")), "{chain} is missing in {listed}");
     }
-    // /proc/sys/net shows the network namespace of the calling thread.
-    assert_eq!(std::fs::read_to_string("/proc/sys/net/ipv4/conf/one/arp_ignore").unwrap(), "1\n");
+}
+
+/// Harm: a routing rule for marks, such as that of Cilium, silences the virtual IPs; or a closed gate goes unnoticed.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn ticks_ignore_routing_rules_and_their_loss_is_detected() {
+    let _peer = connect_pair();
+    let mut gate = install_gate();
+    run("ip route add default dev eth0 table 2005");
+    ["add pref 100 lookup local", "del pref 0", "add pref 10 fwmark 0x4c000000/0xff000000 lookup 2005"]
+        .iter()
+        .for_each(|change| run(&format!("ip rule {change}")));
+    assert!(gate.is_blocking() && gate.ticker().test().unwrap() && gate.is_blocking(), "the test opens nothing");
+    wait_until("the gate is open", || gate.tick(&address_set([V4]), &|| LEASE).is_ok() && !gate.is_blocking());
+
+    run(if gate.mode() == GateMode::Fallback { "ip link set lo arp off" } else { "ip link set lo down" });
+    assert!(!gate.ticker().test().unwrap());
+    wait_until("the gate has closed", || {
+        let _ = gate.tick(&address_set([V4]), &|| LEASE);
+        gate.is_blocking()
+    });
 }
 
 const CHILD_ENV: &str = "HEARTH_TEST_OWNER";

@@ -3,7 +3,6 @@
 use crate::gate::{LEASE, V4, V6, add_virtual_ips, interfaces, ip, ping_for, scoped_ip};
 use crate::netns::{connect_pair, enter_namespace};
 use hearth_net::Gate;
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// Harm: on a container host, the kernel's responses overflow the socket and the gate cannot be installed; or every new
@@ -18,7 +17,7 @@ fn a_new_interface_changes_only_its_own_chains_among_many() {
 
     names[0] = "newcomer".into();
     // Two chains with one rule each are deleted, two are added, and one message ends the transaction.
-    assert!(count_ruleset_events(|| gate.update_interfaces(&names, &BTreeSet::new()).unwrap()) <= 9);
+    assert!(count_ruleset_events(|| gate.update_interfaces(&names).unwrap()) <= 9);
     gate.check_integrity().unwrap();
 }
 
@@ -38,7 +37,7 @@ fn new_addresses_and_leases_cost_the_same_with_any_number_of_interfaces() {
         let mut gate = Gate::open(LEASE).unwrap();
         gate.configure(&[scoped_ip(V4)], &names).unwrap();
         [
-            count_ruleset_events(|| drop(gate.configure(&[scoped_ip(V4), scoped_ip("10.99.0.1")], &names).unwrap())),
+            count_ruleset_events(|| _ = gate.configure(&[scoped_ip(V4), scoped_ip("10.99.0.1")], &names).unwrap()),
             count_ruleset_events(|| gate.set_lease(LEASE * 2).unwrap()),
         ]
     });

@@ -46,5 +46,5 @@ fn the_gate_and_the_relay_work_without_the_egress_hook_and_table_owners() {
 #[ignore = "needs root: ./run test"]
 fn the_fallback_gate_loads_from_a_saved_rule_set() {
     let report = run_tests("net-dynamic-sets", &["-DDYNAMIC_SETS"], &["saved::the_gate", "saved::a_saved_gate"]);
-    assert!(report.contains("2 passed"), "{report}");
+    assert!(report.contains("4 passed"), "{report}");
 }

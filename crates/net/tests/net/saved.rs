@@ -3,7 +3,9 @@
 use crate::address::{make_address_request, spec};
 use crate::gate::{ping_for, scoped_ip};
 use crate::netns::{PeerHost, command_output, connect_pair, run, wait_until};
-use hearth_net::{AddressAgent, Gate, PortGuard, Relay, ScopedIp, TickOutcome, TrafficBlock, remove_saved_tables};
+use hearth_net::{
+    AddressAgent, Gate, GateMode, PortGuard, Relay, ScopedIp, TickOutcome, TrafficBlock, remove_saved_tables,
+};
 use hearth_types::OpAction;
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -78,6 +80,38 @@ fn the_gate_and_a_probe_port_load_at_boot_and_beside_the_daemon() {
     }
 }
 
+/// Harm: an operator saves, reloads and saves again before the daemon has removed the copy, and the second file does not load.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_gate_loads_after_any_number_of_round_trips() {
+    let _peer = connect_pair();
+    let (mut gate, addresses) = full_gate();
+    for is_daemon_quick in [false, false, true, true] {
+        load_ruleset(&format!("flush ruleset\n{}", save_and_boot("table ")));
+        if is_daemon_quick {
+            drop(gate.check_integrity());
+            renew_gate(&mut gate, &addresses);
+            assert!(!command_output("nft list tables").contains("saved"));
+        }
+    }
+}
+
+/// Harm: after an upgrade, the table keeps a set whose name nft 0.9.8 cannot parse.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_gate_drops_the_set_of_an_earlier_release() {
+    let _peer = connect_pair();
+    let table = if Gate::open(LEASE).unwrap().mode() == GateMode::Fallback { "inet" } else { "netdev" };
+    let name = if table == "inet" { "hearth-gate" } else { "hearth " };
+    let set =
+        format!(r#""family": "{table}", "table": "{name}", "name": "bypass", "type": "mark", "flags": ["timeout"]"#);
+    drop(full_gate());
+    let json = format!(r#"{{"nftables": [{{"add": {{"set": {{{set}}}}}}}]}}"#);
+    assert!(Command::new("nft").args(["-j", &json]).status().unwrap().success());
+    let _gate = full_gate();
+    assert!(!command_output("nft list ruleset").contains("set bypass {"));
+}
+
 /// Harm: Hearth is removed from a node, and the saved gate silences the address for whatever manages it now.
 #[test]
 #[ignore = "needs root: ./run test"]
@@ -85,8 +119,7 @@ fn a_saved_gate_silences_nothing() {
     let peer = connect_pair();
     let (mut gate, addresses) = full_gate();
     gate.close_addresses(&addresses).unwrap();
-    // Without an owner, the copy outlives nft, as it does with the flag `persist` that nft 1.1 saves.
-    let saved = command_output("nft list ruleset").replace("flags owner,persist", "").replace("flags owner", "");
+    let saved = command_output("nft list ruleset");
     gate.uninstall().unwrap();
     load_ruleset(&saved);
     assert!(command_output("nft list ruleset").contains(VIP));

@@ -98,25 +98,18 @@ fn nothing_leaves_a_closed_virtual_mac() {
     wait_until("the virtual MAC falls silent without ticks", || !passes(5));
 }
 
-/// Harm: an interface answers ARP for a virtual IP that is on another interface, or that must be silent.
+/// Harm: the parent answers ARP for the addresses of a virtual MAC, or keeps its changed setting for ever.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_value_of_arp_ignore_that_hides_no_virtual_ip_is_replaced_or_reported() {
+fn the_parent_hides_other_addresses_only_while_it_has_a_virtual_mac() {
     let _peer = connect_pair();
-    let path = |interface: &str| format!("/proc/sys/net/ipv4/conf/{interface}/arp_ignore");
-    let set = |interface, value| std::fs::write(path(interface), value).unwrap();
-    let current = || std::fs::read_to_string(path("eth0")).unwrap().trim().to_owned();
-    let mut gate = Gate::open(LEASE).unwrap();
-    let mut configure = || gate.configure(&[crate::gate::scoped_ip("10.77.0.50")], &["eth0".to_owned()]).unwrap().notes;
-
-    for (before, after) in [("0", "1"), ("2", "2"), ("3", "1"), ("5", "1"), ("8", "8")] {
-        set("eth0", before);
-        assert_eq!((configure(), current()), (Vec::new(), after.to_owned()), "the gate, from {before}");
+    let path = "/proc/sys/net/ipv4/conf/eth0/arp_ignore";
+    let current = || std::fs::read_to_string(path).unwrap().trim().to_owned();
+    for (before, during) in [("0", "1"), ("2", "2"), ("3", "1"), ("5", "1"), ("8", "8")] {
+        std::fs::write(path, before).unwrap();
+        let agent = agent_with_virtual_mac();
+        assert_eq!(current(), during, "from {before}");
+        assert_eq!(agent.run_virtual_mac(OpAction::Stop, &virtual_mac()), OpOutcome::Ok);
+        assert_eq!(current(), before);
     }
-    set("eth0", "3");
-    agent_with_virtual_mac();
-    assert_eq!(current(), "1", "the parent of a virtual MAC");
-
-    set("all", "3");
-    assert!(matches!(&configure()[..], [note] if note.contains("all.arp_ignore is 3")));
 }

@@ -134,7 +134,7 @@ fn unrelated_interfaces_cost_no_dump_and_concern_only_the_gate() {
             run(&format!("ip link del guest{number}"));
         }
         let events = watcher.next_events().await.unwrap();
-        assert!(matches!(&events[..], [NetEvent::OtherInterfacesChanged(names)] if names.len() >= 11), "{events:?}");
+        assert_eq!(events, [NetEvent::OtherInterfacesChanged]);
 
         // The network of a virtual IP matters on any interface.
         run("ip addr add 10.77.0.1/24 dev far");

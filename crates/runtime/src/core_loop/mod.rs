@@ -312,7 +312,7 @@ impl CoreLoop {
                 self.core.sender.lock().reopen_paths(true);
                 self.core.gate.interfaces_changed();
             }
-            LoopMessage::OtherInterfacesChanged(names) => self.core.gate.other_interfaces_changed(&names),
+            LoopMessage::OtherInterfacesChanged => self.core.gate.other_interfaces_changed(),
             LoopMessage::ReloadQuery(query) => {
                 let (now, deadtime) = (clock::now(), query.config.cluster.timing.deadtime);
                 let mut refusal_reasons = self.core.controller.reload_refusal_reasons(now, &query.config);

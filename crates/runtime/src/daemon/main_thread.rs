@@ -108,7 +108,7 @@ impl MainThread {
             requests_tx.clone(),
             (readiness.clone(), clients.clone()),
         );
-        worker.spawn(deploy.clone(), to_loop.clone())?;
+        worker.spawn(deploy.clone(), agent.clone(), to_loop.clone())?;
 
         tokio::spawn(clients.clone().watch_availability(
             to_loop.clone(),

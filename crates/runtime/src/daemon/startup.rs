@@ -60,7 +60,7 @@ pub fn run(
     }
     if stored.torn {
         tracing::warn!(
-            "the last line of the replicated log was truncated, probably by a power cut; it had not taken effect"
+            "the last write of the state was incomplete, probably because of a power cut; it had not taken effect"
         );
     }
 
@@ -94,6 +94,7 @@ pub fn run(
 
     become_subreaper().map_err(system_error("cannot become the subreaper of scripts"))?;
     let agent = Arc::new(AddressAgent::new().map_err(system_error("addresses cannot be managed (netlink)"))?);
+    agent.keep_original_settings_in(dirs.run.join("sysctls"));
     inherit_or_clean_up_network(&agent, has_predecessor)
         .map_err(system_error("addresses cannot be listed (netlink)"))?;
 

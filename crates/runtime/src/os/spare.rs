@@ -1,7 +1,7 @@
-//! Replaces files atomically without needing free blocks or inodes.
+//! Files whose space is reserved, so that they can be written on a full file system.
 //!
-//! The new content goes into a spare file, which then swaps names with the target. No file ever shrinks, because
-//! another program could immediately claim the freed blocks. Shorter content is padded with spaces instead.
+//! No file ever shrinks, because another program could immediately claim the freed blocks. Shorter content is padded with
+//! spaces instead. In the run directory, new content goes into a spare file, which then swaps names with the target.
 
 use crate::os::sys;
 use nix::errno::Errno;
@@ -20,9 +20,14 @@ const FILE_MODE: u32 = 0o600;
 /// The attribute that makes Btrfs overwrite data in place (`chattr +C`).
 const FS_NOCOW_FL: i32 = 0x0080_0000;
 
-/// Opens a spare file for writing, and creates it if necessary.
-pub(crate) fn open(spare: &Path) -> io::Result<File> {
-    let file = OpenOptions::new().write(true).create(true).truncate(false).mode(FILE_MODE).open(spare)?;
+/// Opens a file for writing, and creates it if necessary.
+pub(crate) fn open_unchanged(path: &Path) -> io::Result<File> {
+    OpenOptions::new().write(true).create(true).truncate(false).mode(FILE_MODE).open(path)
+}
+
+/// Opens or creates a file whose contents are no longer needed. Empties it if Btrfs would not overwrite it in place.
+pub(crate) fn open(path: &Path) -> io::Result<File> {
+    let file = open_unchanged(path)?;
     restrict_permissions(&file);
     if is_copy_on_write(&file) {
         // Only an empty file accepts the attribute. If Btrfs refuses it, `reserve_space` requires free space instead.
@@ -40,23 +45,28 @@ pub(crate) fn restrict_permissions(file: &File) {
 }
 
 /// Returns true if Btrfs needs new blocks to overwrite this file.
-pub(crate) fn is_copy_on_write(file: &File) -> bool {
+fn is_copy_on_write(file: &File) -> bool {
     fstatfs(file).is_ok_and(|stats| stats.filesystem_type() == BTRFS_SUPER_MAGIC)
         && sys::file_attributes(file).is_ok_and(|flags| flags & FS_NOCOW_FL == 0)
 }
 
-/// Overwrites all of a spare file with `head` and `tail`, and puts as much padding between them as its length requires.
-pub(crate) fn overwrite_padded(spare: &Path, head: &[u8], tail: &[u8]) -> io::Result<File> {
+/// Returns true if a snapshot or a copy shares blocks with this file, so that overwriting them needs new ones.
+pub(crate) fn has_shared_blocks(file: &File) -> bool {
+    const FIEMAP_EXTENT_SHARED: u32 = 0x2000;
+    sys::extent_flags(file).is_ok_and(|flags| flags & FIEMAP_EXTENT_SHARED != 0)
+}
+
+/// Overwrites all of a spare file with `bytes`, and as much padding as its length requires.
+fn overwrite_padded(spare: &Path, bytes: &[u8]) -> io::Result<File> {
     let mut file = open(spare)?;
-    let gap = file.metadata()?.len().saturating_sub((head.len() + tail.len()) as u64);
-    file.write_all(head)?;
+    let gap = file.metadata()?.len().saturating_sub(bytes.len() as u64);
+    file.write_all(bytes)?;
     io::copy(&mut io::repeat(PADDING).take(gap), &mut file)?;
-    file.write_all(tail)?;
     Ok(file)
 }
 
 /// Gives the spare file the name `target`. The previous target, if any, becomes the spare where the file system can swap names.
-pub(crate) fn swap_with_target(spare: &Path, target: &Path) -> io::Result<()> {
+fn swap_with_target(spare: &Path, target: &Path) -> io::Result<()> {
     match renameat2(AT_FDCWD, spare, AT_FDCWD, target, RenameFlags::RENAME_EXCHANGE) {
         Err(Errno::ENOENT | Errno::EINVAL | Errno::ENOSYS | Errno::EOPNOTSUPP) => std::fs::rename(spare, target),
         result => Ok(result?),
@@ -68,7 +78,7 @@ pub(crate) fn swap_with_target(spare: &Path, target: &Path) -> io::Result<()> {
 /// # Errors
 /// The disk is full. Where the file system cannot reserve space, it is enough that the space is free now.
 pub(crate) fn reserve_space(file: &File, bytes: u64) -> io::Result<()> {
-    if !is_copy_on_write(file) {
+    if !is_copy_on_write(file) && !has_shared_blocks(file) {
         // XFS requires free space even for a range that is already allocated.
         if file.metadata()?.blocks() * 512 >= bytes {
             return Ok(());
@@ -81,7 +91,7 @@ pub(crate) fn reserve_space(file: &File, bytes: u64) -> io::Result<()> {
 
     let space = fstatvfs(file)?;
     // File systems without a limit report a size of zero.
-    let is_full = space.blocks() > 0 && space.blocks_free().saturating_mul(space.fragment_size()) < bytes;
+    let is_full = space.blocks() > 0 && space.blocks_available().saturating_mul(space.fragment_size()) < bytes;
     if is_full { Err(Errno::ENOSPC.into()) } else { Ok(()) }
 }
 
@@ -91,7 +101,7 @@ pub(crate) fn replace_text(path: &Path, text: &str, capacity: u64) -> io::Result
     let mut spare = path.as_os_str().to_owned();
     spare.push(".new");
     let spare = Path::new(&spare);
-    let file = overwrite_padded(spare, text.as_bytes(), &[])?;
+    let file = overwrite_padded(spare, text.as_bytes())?;
     swap_with_target(spare, path)?;
 
     let bytes = capacity.max(2 * text.len() as u64).next_power_of_two();

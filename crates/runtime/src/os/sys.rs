@@ -69,6 +69,39 @@ pub(crate) fn file_attributes(file: &std::fs::File) -> io::Result<i32> {
     if result == 0 { Ok(flags) } else { Err(io::Error::last_os_error()) }
 }
 
+/// Returns the union of the `FIEMAP_EXTENT_*` flags of a file's first 64 extents.
+pub(crate) fn extent_flags(file: &std::fs::File) -> io::Result<u32> {
+    const EXTENT_COUNT: usize = 64;
+    const FS_IOC_FIEMAP: nix::sys::ioctl::ioctl_num_type = nix::request_code_readwrite!(b'f', 11, 32);
+
+    /// `struct fiemap_extent` of the kernel.
+    #[repr(C)]
+    #[derive(Clone, Copy, Default)]
+    struct Extent {
+        position: [u64; 5],
+        flags: u32,
+        reserved: [u32; 3],
+    }
+    /// `struct fiemap` of the kernel.
+    #[repr(C)]
+    struct ExtentMap {
+        range: [u64; 2],
+        flags: u32,
+        mapped_count: u32,
+        count: u32,
+        reserved: u32,
+        extents: [Extent; EXTENT_COUNT],
+    }
+
+    let (range, count, extents) = ([0, u64::MAX], EXTENT_COUNT as u32, [Extent::default(); EXTENT_COUNT]);
+    let mut map = ExtentMap { range, flags: 0, mapped_count: 0, count, reserved: 0, extents };
+    // SAFETY: the kernel writes the header and at most `count` extents, which live through the call; the descriptor is open.
+    if unsafe { libc::ioctl(file.as_raw_fd(), FS_IOC_FIEMAP, &mut map) } != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(map.extents.iter().take(map.mapped_count as usize).fold(0, |flags, extent| flags | extent.flags))
+}
+
 /// Sets the attributes of a file, as `chattr` does.
 pub(crate) fn set_file_attributes(file: &std::fs::File, flags: i32) -> io::Result<()> {
     // SAFETY: the kernel reads one integer, which lives through the call; the descriptor is open.
@@ -154,6 +187,8 @@ nix::ioctl_read!(wdioc_getsupport, b'W', 0, WatchdogInfo);
 nix::ioctl_read!(wdioc_keepalive, b'W', 5, libc::c_int);
 nix::ioctl_readwrite!(wdioc_settimeout, b'W', 6, libc::c_int);
 nix::ioctl_read!(wdioc_gettimeout, b'W', 7, libc::c_int);
+nix::ioctl_readwrite!(wdioc_setpretimeout, b'W', 8, libc::c_int);
+nix::ioctl_read!(wdioc_getpretimeout, b'W', 9, libc::c_int);
 
 /// Returns the option flags and the name of an open watchdog.
 pub(crate) fn watchdog_support(device: &std::fs::File) -> io::Result<(u32, String)> {
@@ -185,5 +220,21 @@ pub(crate) fn watchdog_timeout(device: &std::fs::File) -> io::Result<i32> {
     let mut seconds = 0;
     // SAFETY: the kernel writes one number, which lives through the call; the descriptor is open.
     unsafe { wdioc_gettimeout(device.as_raw_fd(), &mut seconds)? };
+    Ok(seconds)
+}
+
+/// Switches off the warning that an open watchdog gives before its timeout.
+pub(crate) fn watchdog_disable_pretimeout(device: &std::fs::File) -> io::Result<()> {
+    let mut seconds = 0;
+    // SAFETY: the kernel reads and writes one number, which lives through the call; the descriptor is open.
+    unsafe { wdioc_setpretimeout(device.as_raw_fd(), &mut seconds)? };
+    Ok(())
+}
+
+/// Returns the time in seconds by which the warning of an open watchdog precedes its timeout; 0 if there is none.
+pub(crate) fn watchdog_pretimeout(device: &std::fs::File) -> io::Result<i32> {
+    let mut seconds = 0;
+    // SAFETY: the kernel writes one number, which lives through the call; the descriptor is open.
+    unsafe { wdioc_getpretimeout(device.as_raw_fd(), &mut seconds)? };
     Ok(seconds)
 }

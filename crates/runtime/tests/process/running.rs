@@ -22,7 +22,10 @@ pub fn unauthorised_user_is_refused() {
         panic!("{output:?}");
     };
     assert_eq!(reason, "this user is not allowed to query the daemon");
-    assert_eq!(help.as_deref(), Some("run the command as root or as a member of group haclient"));
+    assert_eq!(
+        help.as_deref(),
+        Some("to see the status, join the group hearth-view; to make changes, run the command as root")
+    );
 
     // Many unauthorised clients do not lock out an authorised one.
     let mut crowd: Vec<_> = (0..20).map(|_| client.stdout(std::process::Stdio::null()).spawn().unwrap()).collect();

@@ -83,3 +83,17 @@ fn padded_state_files_are_readable() {
     assert_eq!((found.damage, found.torn, found.log.len()), (None, false, 31));
     assert!(found.state.is_some_and(|state| state.starts_with('{') && state.ends_with('}')));
 }
+
+/// Harm: a later release mistakes the reserve in files that are overwritten in place for damage, or loses the newer copy.
+#[test]
+fn state_files_that_are_overwritten_in_place_are_readable() {
+    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/stored/in-place");
+    let directory = tempfile::tempdir().unwrap();
+    for name in ["state", "spare", "log"] {
+        std::fs::copy(stored.join(name), directory.path().join(name)).unwrap();
+    }
+    let (_storage, found) = Storage::open(directory.path()).unwrap();
+    assert_eq!((found.damage, found.torn, found.log.len()), (None, false, 74));
+    let state = hearth_controller::apply_journal(&found.state.unwrap(), &found.log).unwrap();
+    assert!(state.contains("10.10.0.50"), "{state}");
+}

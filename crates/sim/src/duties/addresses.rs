@@ -115,7 +115,7 @@ impl Simulator {
             if now >= task.renew_at {
                 task.renew_at = now + task.line.settings().renewal_period();
                 reports.extend(
-                    task.line.sync_addresses(&mut SimulatedLoopback { addresses: &mut host.kernel.anycast, now }),
+                    task.line.sync_addresses(&mut SimulatedLoopback { addresses: &mut host.kernel.anycast, now }, now),
                 );
             }
         }

@@ -5,6 +5,7 @@ use crate::figures::record_limit_check;
 use crate::slots::TestSlot;
 use crate::testbed::{DEADTIME, ECHO_PORT, TIMEOUT, host_disk_root, ms, programs};
 use hearth_lab::{Client, Cluster, ConfigFiles, Namespaces, millis, now, wait_until};
+use hearth_types::address::LIFETIME_RENEWAL_INTERVAL;
 use nix::sys::signal::Signal;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -116,12 +117,12 @@ impl RoutedSite {
     }
 
     /// Waits until `b` serves, and records the time since `from` beside its limit.
-    fn expect_failover(&self, scenario: &str, from: u64) {
+    fn expect_failover(&self, scenario: &str, from: u64, allowance: u64) {
         self.wait_for(TIMEOUT, scenario, || self.is_served_by("b"));
         record_limit_check(
             &format!("{scenario}: ms until a client is served"),
             millis(now() - from),
-            millis(DEADTIME + ms(2000)),
+            millis(DEADTIME + allowance),
         );
     }
 }
@@ -132,12 +133,13 @@ fn run_faults(scenario: &str, mut site: RoutedSite) {
     let (host, from) = (site.cluster.lab.host("a").unwrap(), now());
     let daemons: Vec<_> = host.processes().into_iter().filter(|process| process.name == "hearthd").collect();
     daemons.iter().for_each(|daemon| host.signal(daemon, Signal::SIGSTOP).unwrap());
-    site.expect_failover(&format!("{scenario}, hearthd frozen"), from);
+    let renewal_interval = ms(LIFETIME_RENEWAL_INTERVAL.as_millis() as u64);
+    site.expect_failover(&format!("{scenario}, hearthd frozen"), from, ms(2000) + renewal_interval);
     daemons.iter().for_each(|daemon| host.signal(daemon, Signal::SIGCONT).unwrap());
     site.wait_until_settled();
 
     let from = site.cluster.lab.power_off("a").unwrap();
-    site.expect_failover(&format!("{scenario}, power loss"), from);
+    site.expect_failover(&format!("{scenario}, power loss"), from, ms(2000));
 }
 
 #[test]

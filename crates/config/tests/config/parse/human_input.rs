@@ -424,3 +424,36 @@ fn every_key_in_the_documentation_is_recognised_as_public() {
     let private_key = "7a1f0c5d9e3b2a48617c0d5e9f8b3a2c";
     assert!(diagnostic_codes(&parse_files(BASE_HA_CF, "", &format!("auth 1\n1 sha256 {private_key}\n"))).is_empty());
 }
+
+/// Harm: `Needs::` counts as a missing script, and the group runs nowhere.
+#[test]
+fn keywords_may_be_written_in_any_case() {
+    let lowercase = "alpha,beta name::shop 10.0.0.50/24/eth0 check::10.0.0.50:80 needs::127.0.0.1:81 prefers::127.0.0.1:82 \
+        weight::5 priority::alpha=100::beta=90 probe::61000\neverybody 192.0.2.54/32/lo needs::127.0.0.1:53\n";
+    let capitalised = hearth_config::KEYWORDS.iter().fold(lowercase.replace("every", "Every"), |text, keyword| {
+        text.replace(&format!("{keyword}::"), &format!("{}::", keyword.to_uppercase()))
+    });
+    let parse = |keyword: &str, haresources: &str| {
+        let parsed = parse_files(&format!("{BASE_HA_CF}fall 4 {keyword}::127.0.0.1:81\n"), haresources, KEYS);
+        format!("{:?}", parsed.config.unwrap_or_else(|| panic!("{:?}", parsed.diagnostics)))
+    };
+    assert_eq!(parse("Needs", &capitalised), parse("needs", lowercase));
+}
+
+/// Harm: a message rejects a value that looks correct.
+#[test]
+fn a_message_names_the_character_that_only_looks_right() {
+    for (token, expected) in [
+        ("weight::\u{2013}50", "`\u{2013}` is U+2013, which only looks like `-`"),
+        ("probe::\u{ff16}1000", "U+FF16, which only looks like `6`"),
+        ("name::sh\u{43e}p", "U+043E, which only looks like `o`"),
+    ] {
+        let line = format!("alpha,beta 10.0.0.50/24/eth0 priority::alpha=100::beta=90 prefers::127.0.0.1:82 {token}\n");
+        let diagnostics = parse_files(BASE_HA_CF, &line, KEYS).diagnostics;
+        assert!(diagnostics.iter().any(|diagnostic| diagnostic.title.contains(expected)), "{diagnostics:?}");
+    }
+
+    let mut message = "`\u{441}\u{435}\u{440}\u{432}\u{435}\u{440}` and `B\u{fc}ro` are unknown".to_owned();
+    hearth_config::name_odd_character(&mut message, "");
+    assert!(message.ends_with("unknown"), "ordinary words of other languages are left alone: {message}");
+}

@@ -267,7 +267,9 @@ impl ClientConnection {
             match tokio::task::spawn_blocking(move || look_up_permissions(&credentials)).await {
                 Ok(Some(user)) => user,
                 _ => {
-                    let help = format!("run the command as root or as a member of group {ADMIN_GROUP}");
+                    let help = format!(
+                        "to see the status, join the group {VIEWER_GROUP}; to make changes, run the command as root"
+                    );
                     return reject_connection(stream, "this user is not allowed to query the daemon", &help).await;
                 }
             }
@@ -307,7 +309,7 @@ impl ClientConnection {
                     .await
                 }
                 Ok(request) if !user.may_modify && !is_read_only(&request) => {
-                    let help = Some(format!("run the command as root or as a member of group {ADMIN_GROUP}"));
+                    let help = Some("run the command as root".to_owned());
                     write_reply(&mut writer, &refusal_reply("this user has read-only access", help)).await
                 }
                 Ok(request) if !user.may_read_secrets && changes_files(&request) => {
@@ -450,7 +452,7 @@ async fn write_reply(writer: &mut OwnedWriteHalf, reply: &Reply) -> io::Result<(
     let mut text = serde_json::to_string(reply)?;
     // The cluster state and files are not masked, because a dry run would mistake a masked password for a changed one.
     if !matches!(reply, Reply::State { .. } | Reply::Files { .. } | Reply::Change { .. }) {
-        text = secrets::mask(&text);
+        text = secrets::mask_json(&text);
     }
     text.push('\n');
     tokio::time::timeout(CLIENT_TIMEOUT, writer.write_all(text.as_bytes())).await?

@@ -51,7 +51,7 @@ pub(crate) fn read_bytes(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 
     let too_long = || {
-        let text = format!("longer than {} MB: was a log, or another file, written into it?", MAX_FILE_BYTES >> 20);
+        let text = format!("{}: was a log, or another file, written into it?", TextError::TooLong);
         Err(io::Error::other(text))
     };
     if metadata.len() > MAX_FILE_BYTES {
@@ -75,6 +75,9 @@ pub enum TextError {
     /// The file has the described format instead of plain text.
     #[error("{0}")]
     WrongFormat(String),
+    /// The file exceeds [`MAX_FILE_BYTES`].
+    #[error("longer than {} MB", MAX_FILE_BYTES >> 20)]
+    TooLong,
     /// The file has this many lines, which exceeds [`MAX_LINES`].
     #[error("{0} lines long, but the limit is {MAX_LINES}: was a log, or another file, written into it?")]
     TooManyLines(usize),
@@ -116,8 +119,15 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, TextError> {
 }
 
 fn decode_line_with_latin1_comment(line: &[u8]) -> String {
-    let begins_comment = |at: &usize| line[*at] == b'#' && (*at == 0 || line[at - 1].is_ascii_whitespace());
-    let (code, comment) = line.split_at((0..line.len()).find(begins_comment).unwrap_or(line.len()));
+    // Between quotes, `#` is part of a value, whose bytes must not change.
+    let (mut open_quote, mut previous) = (None, b' ');
+    let begins_comment = |byte: &u8| {
+        if b"\"'".contains(byte) && open_quote.take_if(|quote| quote == byte).is_none() {
+            open_quote.get_or_insert(*byte);
+        }
+        std::mem::replace(&mut previous, *byte).is_ascii_whitespace() && *byte == b'#' && open_quote.is_none()
+    };
+    let (code, comment) = line.split_at(line.iter().position(begins_comment).unwrap_or(line.len()));
     let latin1 = |_| comment.iter().map(|byte| char::from(*byte)).collect();
     String::from_utf8_lossy(code).into_owned() + &str::from_utf8(comment).map_or_else(latin1, str::to_owned)
 }
@@ -131,7 +141,17 @@ pub(crate) fn decode_config(bytes: &[u8]) -> Result<String, TextError> {
     if let Some(kind) = detect_wrong_format(&text) {
         return Err(TextError::WrongFormat(kind));
     }
+    check_limits(&text).map(|()| text)
+}
 
+/// Checks the limits of a configuration file.
+///
+/// # Errors
+/// Fails if the text exceeds a limit.
+pub fn check_limits(text: &str) -> Result<(), TextError> {
+    if text.len() as u64 > MAX_FILE_BYTES {
+        return Err(TextError::TooLong);
+    }
     let lines = text.lines().count();
     if lines > MAX_LINES {
         return Err(TextError::TooManyLines(lines));
@@ -141,7 +161,7 @@ pub(crate) fn decode_config(bytes: &[u8]) -> Result<String, TextError> {
         |line: &str| line.len() > MAX_WORD_BYTES && line.split_whitespace().any(|word| word.len() > MAX_WORD_BYTES);
     match text.lines().position(has_long_word) {
         Some(line) => Err(TextError::WordTooLong { line: line + 1 }),
-        None => Ok(text),
+        None => Ok(()),
     }
 }
 
@@ -286,6 +306,7 @@ mod tests {
     #[test]
     fn only_a_comment_may_be_in_latin1() {
         assert_eq!(decode_text(b"# B\xfcro\nnode \xe4 # f\xfcr\n").unwrap(), "# B\u{fc}ro\nnode \u{fffd} # f\u{fc}r\n");
+        assert_eq!(decode_text(b"a='x #\xfc' # \xfc").unwrap(), "a='x #\u{fffd}' # \u{fc}");
     }
 
     const SAMPLE_TEXT: &str = "# für alle\nnode alpha beta\nbcast eth0\n";

@@ -1,15 +1,17 @@
 //! Drives the address gate and the kernel lifetimes of the virtual IPs for the core loop (R-LEASE-8, R-LEASE-11).
 
+mod kernel;
+mod lifetime;
 #[cfg(test)]
 mod table;
 
 use crate::os::clock;
-use hearth_controller::{Input, Output};
-use hearth_net::MAX_UNMARKED_LIFETIME;
+use hearth_controller::{AddressChange, Input, Output};
 use hearth_net::{AddressAgent, Gate, ScopedIp, TickOutcome};
 use hearth_types::{AddressSpec, OpAction, ResourceId, ResourceSpec, Timestamp};
+use kernel::{AddressOps, GateOps};
+use lifetime::{LifetimePurpose, choose_lifetime};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
@@ -18,157 +20,12 @@ use std::time::Duration;
 /// The maximum number of attempts to renew the address gate. A renewal that reaches the kernel too late does not open
 /// the gate, so it is repeated.
 const MAX_GATE_RENEWAL_ATTEMPTS: usize = 3;
-/// The factor by which the kernel lifetimes of virtual IPs are extended while the address gate is intact. An extended
-/// lifetime is renewed only when half of it has passed, which is cheap even for hundreds of addresses (R-LEASE-11).
-const GATED_LIFETIME_FACTOR: u32 = 15;
+/// The number of gate renewals between two checks that the gate is really open, and also the number of consecutive failed checks
+/// after which this node gives up its addresses. That many renewals take at most one lease.
+const GATE_CHECK_RENEWALS: u32 = 8;
 /// How long the gate stays open for an address after the command to stop it, so that responses to earlier requests
 /// still go out (R-TAKE-12).
 const STOP_GRACE: Duration = Duration::from_millis(100);
-
-/// The operations of the address gate, which tests replace with a fake. Errors are messages for the operator.
-pub(crate) trait GateOps {
-    /// Checks that the gate's nftables rules are unchanged. See [`Gate::check_integrity`].
-    fn check_integrity(&mut self) -> anyhow::Result<()>;
-    /// Makes the gate filter exactly these addresses on these interfaces. Returns notes about anything that could not be
-    /// set up although the gate is installed.
-    fn configure(&mut self, addresses: &[ScopedIp], interfaces: &[String]) -> anyhow::Result<Vec<String>>;
-    /// Makes the installed gate filter exactly these interfaces. See [`Gate::update_interfaces`].
-    fn update_interfaces(&mut self, interfaces: &[String], changed: &BTreeSet<String>) -> anyhow::Result<()>;
-    /// Sets the virtual MAC interface of each address that has one. See [`Gate::set_virtual_macs`].
-    fn set_virtual_macs(&mut self, virtual_macs: BTreeMap<ScopedIp, String>);
-    /// Renews the gate for `addresses`, for at most the `remaining` lease time. See [`Gate::tick`].
-    fn tick(
-        &mut self,
-        addresses: &Arc<BTreeSet<ScopedIp>>,
-        remaining: &dyn Fn() -> Duration,
-    ) -> anyhow::Result<TickOutcome>;
-    /// Blocks the traffic of `addresses` at once. See [`Gate::close_addresses`].
-    fn close_addresses(&mut self, addresses: &[ScopedIp]) -> anyhow::Result<()>;
-    /// Adapts the gate to a new lease duration. See [`Gate::set_lease`].
-    fn set_lease(&mut self, lease: Duration) -> anyhow::Result<()>;
-}
-
-impl GateOps for Gate {
-    fn check_integrity(&mut self) -> anyhow::Result<()> {
-        Gate::check_integrity(self)
-    }
-
-    fn configure(&mut self, addresses: &[ScopedIp], interfaces: &[String]) -> anyhow::Result<Vec<String>> {
-        Ok(Gate::configure(self, addresses, interfaces)?.notes)
-    }
-
-    fn update_interfaces(&mut self, interfaces: &[String], changed: &BTreeSet<String>) -> anyhow::Result<()> {
-        Ok(Gate::update_interfaces(self, interfaces, changed)?)
-    }
-
-    fn set_virtual_macs(&mut self, virtual_macs: BTreeMap<ScopedIp, String>) {
-        Gate::set_virtual_macs(self, virtual_macs);
-    }
-
-    fn tick(
-        &mut self,
-        addresses: &Arc<BTreeSet<ScopedIp>>,
-        remaining: &dyn Fn() -> Duration,
-    ) -> anyhow::Result<TickOutcome> {
-        Ok(Gate::tick(self, addresses, remaining)?)
-    }
-
-    fn close_addresses(&mut self, addresses: &[ScopedIp]) -> anyhow::Result<()> {
-        Ok(Gate::close_addresses(self, addresses)?)
-    }
-
-    fn set_lease(&mut self, lease: Duration) -> anyhow::Result<()> {
-        Ok(Gate::set_lease(self, lease)?)
-    }
-}
-
-/// The operations on this node's addresses, which tests replace with a fake. Errors are messages for the operator.
-pub(crate) trait AddressOps {
-    /// Removes virtual IPs from this node, and returns the error messages. See [`AddressAgent::withdraw_all`].
-    fn withdraw(&self, ips: &[ScopedIp]) -> Vec<String>;
-    /// Renews the kernel lifetimes of `addresses`, and returns the error messages. See [`AddressAgent::renew_all`].
-    fn renew(
-        &self,
-        addresses: &[&AddressSpec],
-        lifetime: Duration,
-        min_remaining: Duration,
-        not_after: Timestamp,
-    ) -> Vec<String>;
-    /// Repeats the last lifetime renewal for the same addresses. Returns `None` if a full renewal is needed instead.
-    fn repeat_last_renewal(
-        &self,
-        lifetime: Duration,
-        min_remaining: Duration,
-        not_after: Timestamp,
-    ) -> Option<Vec<String>>;
-    /// Returns true if the cost of a lifetime renewal does not depend on the number of addresses.
-    fn is_renewal_cheap(&self) -> bool;
-    /// Returns true if this node holds a routed virtual IP, which is configured on the loopback interface.
-    fn holds_routed_address(&self) -> bool;
-    /// Returns those of `ips` that belong to the node's own network configuration and are not managed by the cluster.
-    fn unmanaged_addresses(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>>;
-    /// Returns those of `ips` that are configured on the loopback interface.
-    fn loopback_addresses(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>>;
-    /// Returns the interfaces that the address gate must filter.
-    fn gate_interfaces(&self) -> io::Result<Vec<String>>;
-    /// Returns the adopted addresses that the address gate does not filter yet.
-    fn addresses_awaiting_gate(&self) -> Vec<ScopedIp>;
-    /// Records that the address gate is open for these adopted addresses, so that it may start to filter them.
-    fn mark_as_gated(&self, ips: &[ScopedIp]);
-}
-
-impl AddressOps for AddressAgent {
-    fn withdraw(&self, ips: &[ScopedIp]) -> Vec<String> {
-        self.withdraw_all(ips)
-    }
-
-    fn renew(
-        &self,
-        addresses: &[&AddressSpec],
-        lifetime: Duration,
-        min_remaining: Duration,
-        not_after: Timestamp,
-    ) -> Vec<String> {
-        self.renew_all(addresses, lifetime, min_remaining, not_after)
-    }
-
-    fn repeat_last_renewal(
-        &self,
-        lifetime: Duration,
-        min_remaining: Duration,
-        not_after: Timestamp,
-    ) -> Option<Vec<String>> {
-        AddressAgent::repeat_last_renewal(self, lifetime, min_remaining, not_after)
-    }
-
-    fn is_renewal_cheap(&self) -> bool {
-        AddressAgent::is_renewal_cheap(self)
-    }
-
-    fn holds_routed_address(&self) -> bool {
-        AddressAgent::holds_routed_address(self)
-    }
-
-    fn unmanaged_addresses(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>> {
-        AddressAgent::unmanaged_addresses(self, ips)
-    }
-
-    fn loopback_addresses(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>> {
-        AddressAgent::loopback_addresses(self, ips)
-    }
-
-    fn gate_interfaces(&self) -> io::Result<Vec<String>> {
-        Ok(self.interface_cache().snapshot()?.gate_interfaces())
-    }
-
-    fn addresses_awaiting_gate(&self) -> Vec<ScopedIp> {
-        AddressAgent::addresses_awaiting_gate(self)
-    }
-
-    fn mark_as_gated(&self, ips: &[ScopedIp]) {
-        AddressAgent::mark_as_gated(self, ips);
-    }
-}
 
 /// A shared set of address resources. Two references to the same set compare equal without visiting the elements.
 type ResourceSet = Arc<BTreeSet<ResourceId>>;
@@ -206,6 +63,12 @@ pub(crate) struct Gatekeeper<D = Gate, A = AddressAgent> {
     /// True if the last attempt to build the gate failed because this node's addresses could not be listed. The next
     /// gate renewal tries again.
     needs_rebuild: bool,
+    /// The purpose of the lifetimes at their last renewal.
+    lifetime_purpose: LifetimePurpose,
+    /// The number of gate renewals until the next check that the gate is open.
+    renewals_until_check: u32,
+    /// The number of consecutive renewals after which the gate was still closed.
+    ineffective_renewals: u32,
 }
 
 impl Gatekeeper {
@@ -227,7 +90,7 @@ impl Gatekeeper {
         let mut gatekeeper = Gatekeeper::new(None, agent, clock::now);
         if wanted || is_left_over {
             match Gate::open(lease) {
-                Ok(gate) => gatekeeper.gate = Some(gate),
+                Ok(gate) => gatekeeper.agent.set_gate(gatekeeper.gate.insert(gate).ticker()),
                 Err(error) => gatekeeper.pending_inputs.push(gate_failure(error)),
             }
         }
@@ -245,9 +108,17 @@ impl Gatekeeper {
         self.agent.add_node_address(address);
     }
 
-    /// Uninstalls the gate. This node no longer holds any resources, and an address that an operator adds by hand must
-    /// work.
+    /// Starts using `gate` if there was none. The virtual IPs that this node holds respond again after the next gate
+    /// renewal.
+    pub(crate) fn install_gate(&mut self, gate: Gate) -> Vec<Input> {
+        self.agent.set_gate(self.gate.get_or_insert(gate).ticker());
+        self.rebuild_gate()
+    }
+
+    /// Uninstalls the gate, and restores the settings of the interfaces. This node no longer holds any resources, and an address
+    /// that an operator adds by hand must work.
     pub(crate) fn close(self) {
+        self.agent.restore_original_settings();
         if let Some(Err(error)) = self.gate.map(Gate::uninstall) {
             tracing::warn!("cannot remove the address gate (see `nft list tables`): {error}");
         }
@@ -277,14 +148,10 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
             unmanaged_ips,
             ungated_ips,
             needs_rebuild: false,
+            lifetime_purpose: LifetimePurpose::Protection,
+            renewals_until_check: 0,
+            ineffective_renewals: 0,
         }
-    }
-
-    /// Starts using `gate` if there was none. The virtual IPs that this node holds respond again after the next gate
-    /// renewal.
-    pub(crate) fn install_gate(&mut self, gate: D) -> Vec<Input> {
-        self.gate.get_or_insert(gate);
-        self.rebuild_gate()
     }
 
     /// Records that [`Gatekeeper::as_fd`] has become readable.
@@ -351,9 +218,9 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
 
     /// Extends the gate to interfaces that carry neither heartbeats nor virtual IPs. The controller is involved only if
     /// that fails.
-    pub(crate) fn other_interfaces_changed(&mut self, changed: &BTreeSet<String>) {
+    pub(crate) fn other_interfaces_changed(&mut self) {
         let Some(gate) = self.gate.as_mut().filter(|_| self.is_configured) else { return };
-        if !self.agent.gate_interfaces().is_ok_and(|interfaces| gate.update_interfaces(&interfaces, changed).is_ok()) {
+        if !self.agent.gate_interfaces().is_ok_and(|interfaces| gate.update_interfaces(&interfaces).is_ok()) {
             self.interfaces_changed();
         }
     }
@@ -396,17 +263,14 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
         self.set_intact(result.is_ok() && self.ungated_ips.is_empty());
 
         match result {
-            Ok(_) if !self.ungated_ips.is_empty() => {
+            Ok(()) if !self.ungated_ips.is_empty() => {
                 let ips: Vec<String> = self.ungated_ips.iter().map(ScopedIp::to_string).collect();
                 vec![gate_failure(format!(
                     "it does not cover {}, configured on lo as on a real server",
                     ips.join(", ")
                 ))]
             }
-            Ok(notes) => {
-                let error = (!notes.is_empty()).then(|| notes.join("; "));
-                vec![Input::GateChecked { is_intact: true, error }]
-            }
+            Ok(()) => vec![Input::GateChecked { is_intact: true, error: None }],
             Err(error) => vec![gate_failure(error)],
         }
     }
@@ -460,11 +324,39 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
         let remaining = || end.since(clock());
         let mut attempts = (0..MAX_GATE_RENEWAL_ATTEMPTS).map(|_| gate.tick(ips, &remaining));
         let outcome = attempts.find(|outcome| !matches!(outcome, Ok(TickOutcome::TooLate)));
+        if !matches!(outcome, Some(Ok(TickOutcome::LeaseTooShort))) {
+            inputs.extend(self.give_up_silent_addresses());
+        }
         if let Some(Err(error)) = outcome {
             inputs.push(gate_failure(error));
             self.set_intact(false);
         }
         inputs
+    }
+
+    /// Removes the addresses if the gate stays closed although it is being renewed, and returns the inputs that report this. The
+    /// kernel is queried, because a lost renewal does not always cause an error.
+    fn give_up_silent_addresses(&mut self) -> Vec<Input> {
+        self.renewals_until_check = self.renewals_until_check.saturating_sub(1);
+        if self.renewals_until_check > 0 {
+            return Vec::new();
+        }
+        if !self.gate.as_ref().is_some_and(D::is_blocking) {
+            (self.renewals_until_check, self.ineffective_renewals) = (GATE_CHECK_RENEWALS, 0);
+            return Vec::new();
+        }
+        self.ineffective_renewals = (self.ineffective_renewals + 1) % GATE_CHECK_RENEWALS;
+        if self.ineffective_renewals > 0 {
+            return Vec::new();
+        }
+
+        let is_gated = |id: &&ResourceId| self.addresses([*id]).any(|ip| !self.unmanaged_ips.contains(&ip));
+        let silent: Vec<ResourceId> = self.last_gate_renewal.0.iter().filter(is_gated).cloned().collect();
+        if !silent.is_empty() {
+            self.agent.record_gate_failure();
+            self.close_addresses(&silent);
+        }
+        silent.into_iter().map(|resource| Input::AddressChanged { resource, change: AddressChange::Silenced }).collect()
     }
 
     /// Opens the gate for adopted addresses before it filters them, so that no packet is lost. Returns true if it did.
@@ -506,12 +398,18 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
     /// Renews the kernel lifetimes of the virtual IPs of `resources`. The lifetimes are longer while the address gate
     /// is intact (R-LEASE-11).
     pub(crate) fn renew_lifetimes(&mut self, resources: ResourceSet, lifetime: Duration, not_after: Timestamp) {
-        // Before Linux 5.18, a restarted daemon recognises its addresses only by their short lifetime.
-        let longer = (lifetime * GATED_LIFETIME_FACTOR).min(MAX_UNMARKED_LIFETIME).max(lifetime);
-        // The gate drops packets, but only the end of its lifetime withdraws the route to an address on loopback.
-        let is_gate_sufficient = self.is_intact && !self.agent.holds_routed_address();
-        let (kernel_lifetime, min_remaining) =
-            if is_gate_sufficient { (longer, longer / 2) } else { (lifetime, Duration::MAX) };
+        let purpose = match self.is_intact {
+            false => LifetimePurpose::Protection,
+            true if self.agent.holds_routed_address() => LifetimePurpose::RouteWithdrawal,
+            true => LifetimePurpose::CleanUp,
+        };
+        let (kernel_lifetime, mut min_remaining) = choose_lifetime(purpose, lifetime, (self.clock)());
+        if std::mem::replace(&mut self.lifetime_purpose, purpose) != purpose
+            && purpose == LifetimePurpose::RouteWithdrawal
+        {
+            // The lifetimes may be too long for a route.
+            min_remaining = Duration::MAX;
+        }
 
         let is_same =
             self.is_renewal_current && self.last_renewal.as_ref().is_some_and(|(previous, ..)| *previous == resources);

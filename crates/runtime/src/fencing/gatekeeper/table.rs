@@ -4,7 +4,7 @@
 use super::{AddressOps, GateOps, Gatekeeper, ResourceSet, STOP_GRACE};
 use crate::table::{Cells, compare};
 use anyhow::bail;
-use hearth_controller::{Input, Output};
+use hearth_controller::{AddressChange, Input, Output};
 use hearth_net::{ScopedIp, TickOutcome};
 use hearth_types::{
     AddressSpec, AgentClass, OnStopFail, OpAction, OpId, OpRequest, OpTimeouts, ResourceId, ResourceKind, ResourceSpec,
@@ -30,6 +30,8 @@ thread_local! {
     static REMAINING_LIFETIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     /// True if the address is also on loopback, as on a real server.
     static ON_LO: Cell<bool> = const { Cell::new(false) };
+    /// True if renewals do not reach the gate.
+    static IS_BLOCKING: Cell<bool> = const { Cell::new(false) };
 }
 
 fn now() -> Timestamp {
@@ -48,7 +50,6 @@ struct FakeKernel {
     /// The number of gate renewals before which the node freezes until its lease has nearly expired.
     freezes: usize,
     rejects_calls: bool,
-    has_notes: bool,
 }
 
 impl FakeKernel {
@@ -74,12 +75,11 @@ impl GateOps for FakeGate {
         bail!("changed")
     }
 
-    fn configure(&mut self, addresses: &[ScopedIp], _: &[String]) -> anyhow::Result<Vec<String>> {
-        self.behaviour.call(format!("hold {} addresses", addresses.len()))?;
-        Ok(self.behaviour.has_notes.then(|| "no arp_ignore".to_owned()).into_iter().collect())
+    fn configure(&mut self, addresses: &[ScopedIp], _: &[String]) -> anyhow::Result<()> {
+        self.behaviour.call(format!("hold {} addresses", addresses.len()))
     }
 
-    fn update_interfaces(&mut self, _: &[String], _: &BTreeSet<String>) -> anyhow::Result<()> {
+    fn update_interfaces(&mut self, _: &[String]) -> anyhow::Result<()> {
         self.behaviour.call("update interfaces")
     }
 
@@ -105,6 +105,10 @@ impl GateOps for FakeGate {
             return Ok(TickOutcome::TooLate);
         }
         Ok(TickOutcome::Renewed(duration))
+    }
+
+    fn is_blocking(&self) -> bool {
+        IS_BLOCKING.get()
     }
 
     fn close_addresses(&mut self, _: &[ScopedIp]) -> anyhow::Result<()> {
@@ -160,6 +164,10 @@ impl AddressOps for FakeAddresses {
     }
 
     fn mark_as_gated(&self, _: &[ScopedIp]) {}
+
+    fn record_gate_failure(&self) {
+        record_call("refuse starts");
+    }
 }
 
 fn resource(id: &str, kind: ResourceKind) -> ResourceSpec {
@@ -212,29 +220,13 @@ const GATE_SETUPS: [(&str, Option<PrepareFn>, usize); 3] = [
     ),
 ];
 
-const KERNEL_BEHAVIOURS: [(&str, FakeKernel); 7] = [
-    ("", FakeKernel { failing_checks: 0, freezes: 0, rejects_calls: false, has_notes: false }),
-    (
-        "; it was changed, and is put back",
-        FakeKernel { failing_checks: 1, freezes: 0, rejects_calls: false, has_notes: false },
-    ),
-    (
-        "; it was changed, and cannot be put back",
-        FakeKernel { failing_checks: 2, freezes: 0, rejects_calls: false, has_notes: false },
-    ),
-    (
-        "; the machine sleeps before a mark",
-        FakeKernel { failing_checks: 0, freezes: 1, rejects_calls: false, has_notes: false },
-    ),
-    (
-        "; the machine sleeps before every mark",
-        FakeKernel { failing_checks: 0, freezes: 9, rejects_calls: false, has_notes: false },
-    ),
-    ("; the kernel refuses", FakeKernel { failing_checks: 0, freezes: 0, rejects_calls: true, has_notes: false }),
-    (
-        "; not everything can be done",
-        FakeKernel { failing_checks: 0, freezes: 0, rejects_calls: false, has_notes: true },
-    ),
+const KERNEL_BEHAVIOURS: [(&str, FakeKernel); 6] = [
+    ("", FakeKernel { failing_checks: 0, freezes: 0, rejects_calls: false }),
+    ("; it was changed, and is put back", FakeKernel { failing_checks: 1, freezes: 0, rejects_calls: false }),
+    ("; it was changed, and cannot be put back", FakeKernel { failing_checks: 2, freezes: 0, rejects_calls: false }),
+    ("; the machine sleeps before a mark", FakeKernel { failing_checks: 0, freezes: 1, rejects_calls: false }),
+    ("; the machine sleeps before every mark", FakeKernel { failing_checks: 0, freezes: 9, rejects_calls: false }),
+    ("; the kernel refuses", FakeKernel { failing_checks: 0, freezes: 0, rejects_calls: true }),
 ];
 
 const COMMANDS: [(&str, CommandFn); 11] = [
@@ -273,13 +265,15 @@ const COMMANDS: [(&str, CommandFn); 11] = [
         gatekeeper.set_lease(Duration::from_secs(3));
         gatekeeper.check_gate()
     }),
-    ("a gate after all", |gatekeeper, behaviour| gatekeeper.install_gate(fake_gate(behaviour))),
+    ("a gate after all", |gatekeeper, behaviour| {
+        gatekeeper.gate.get_or_insert(fake_gate(behaviour));
+        gatekeeper.rebuild_gate()
+    }),
 ];
 
 fn describe_input(input: &Input) -> String {
     match input {
         Input::GateChecked { is_intact: true, error: None } => "told: whole".into(),
-        Input::GateChecked { is_intact: true, error: Some(error) } => format!("told: whole, but {error}"),
         Input::GateChecked { is_intact: false, error } => {
             format!("told: NOT whole, {}", error.as_deref().unwrap_or("-"))
         }
@@ -312,12 +306,12 @@ fn an_unrelated_interface_reaches_the_controller_only_if_it_cannot_be_filtered()
     drop(gatekeeper.configure(&[address(ADDRESS_ID)]));
     CALLS.take();
 
-    gatekeeper.other_interfaces_changed(&BTreeSet::new());
+    gatekeeper.other_interfaces_changed();
     assert_eq!(CALLS.take(), ["update interfaces"]);
     assert!(gatekeeper.check_gate().is_empty());
 
     gatekeeper.gate = Some(fake_gate(FakeKernel { rejects_calls: true, ..FakeKernel::default() }));
-    gatekeeper.other_interfaces_changed(&BTreeSet::new());
+    gatekeeper.other_interfaces_changed();
     assert!(matches!(gatekeeper.check_gate()[..], [Input::GateChecked { is_intact: false, .. }]));
 }
 
@@ -368,6 +362,22 @@ fn an_address_of_a_real_server_has_a_short_lifetime_and_no_gate() {
     assert!(matches!(gatekeeper.configure(&[address(ADDRESS_ID)])[..], [Input::GateChecked { is_intact: true, .. }]));
 }
 
+/// Harm: an address is silent while the status is healthy; or a few late renewals on a busy node move it.
+#[test]
+fn an_address_is_given_up_only_if_the_gate_stays_closed() {
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+    drop(gatekeeper.configure(&[address(ADDRESS_ID)]));
+    let mut renew = |is_blocking: bool, count: usize| {
+        IS_BLOCKING.set(is_blocking);
+        (0..count).flat_map(|_| gatekeeper.renew_gate(&resource_set(), LEASE_END)).collect::<Vec<_>>()
+    };
+
+    assert!((0..5).all(|_| renew(true, 7).is_empty() && renew(false, 1).is_empty()));
+    assert!(matches!(renew(true, 15)[..], [Input::AddressChanged { change: AddressChange::Silenced, .. }]));
+    assert!(CALLS.take().ends_with(&["refuse starts", "shut", "withdraw"].map(String::from)));
+}
+
 /// Harm: with `deadtime 60` on Linux 5.15, a restarted daemon mistakes its virtual IP for the node's own, and does not gate it.
 #[test]
 fn a_long_deadtime_keeps_the_lifetime_recognisable() {
@@ -376,7 +386,7 @@ fn a_long_deadtime_keeps_the_lifetime_recognisable() {
     drop(gatekeeper.configure(&[address(ADDRESS_ID)]));
     CALLS.take();
     gatekeeper.renew_lifetimes(resource_set(), Duration::from_secs(60), LEASE_END);
-    assert_eq!(CALLS.take(), ["lifetime 600 s"]);
+    assert_eq!(CALLS.take(), ["lifetime 595 s"]);
 }
 
 /// Harm: hundreds of unchanged addresses are processed several times a second.
@@ -387,20 +397,25 @@ fn lifetimes_with_enough_time_left_are_not_renewed() {
     drop(gatekeeper.configure(&[address(ADDRESS_ID)]));
     let (all, lifetime) = (resource_set(), Duration::from_secs(2));
     CALLS.take();
-    REMAINING_LIFETIME.set(Duration::from_secs(16));
+    let set_time = |seconds: u64, expiry: u64| {
+        NOW.set(Timestamp::ZERO + Duration::from_secs(seconds));
+        REMAINING_LIFETIME.set(Duration::from_secs(expiry - seconds));
+    };
 
+    set_time(0, 30);
     gatekeeper.renew_lifetimes(all.clone(), lifetime, LEASE_END);
     assert_eq!(CALLS.take(), ["lifetime 30 s"], "these addresses have not been renewed yet");
+    set_time(14, 30);
     gatekeeper.renew_lifetimes(all.clone(), lifetime, LEASE_END);
     assert!(CALLS.take().is_empty());
     gatekeeper.renew_lifetimes(all.clone(), lifetime * 2, LEASE_END);
-    assert_eq!(CALLS.take(), ["lifetime 60 s"], "the remaining lifetime is too short for the new lifetime");
+    assert_eq!(CALLS.take(), ["lifetime 46 s"], "the remaining lifetime is too short for the new lifetime");
 
-    REMAINING_LIFETIME.set(Duration::from_secs(15));
+    set_time(15, 30);
     gatekeeper.renew_lifetimes(all.clone(), lifetime, LEASE_END);
     assert_eq!(CALLS.take(), ["lifetime 30 s"], "half of the lifetime has passed");
 
-    REMAINING_LIFETIME.set(Duration::from_secs(16));
+    set_time(15, 45);
     drop(gatekeeper.configure(&[address(ADDRESS_ID)]));
     CALLS.take();
     gatekeeper.renew_lifetimes(all, lifetime, LEASE_END);

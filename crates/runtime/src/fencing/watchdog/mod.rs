@@ -11,6 +11,7 @@ mod table;
 use crate::messages::LoopSender;
 use crate::os::clock;
 use device::KernelWatchdog;
+pub use device::refusal_reason;
 use hearth_config::WatchdogDevice;
 use hearth_controller::Input;
 use hearth_types::Timestamp;

@@ -5,7 +5,7 @@ use crate::os::sys;
 use anyhow::{Context, anyhow};
 use hearth_types::Timestamp;
 use hearth_wire::{SerialReceiver, SerialSender, serial_transmission_time};
-use nix::sys::termios::{self, BaudRate, ControlFlags, SetArg};
+use nix::sys::termios::{self, BaudRate, ControlFlags, InputFlags, SetArg};
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -38,6 +38,9 @@ impl SerialLine {
             termios::cfmakeraw(&mut settings);
             termios::cfsetspeed(&mut settings, rate)?;
             settings.control_flags |= ControlFlags::CLOCAL | ControlFlags::CREAD;
+            // A port keeps the settings of its last user. Flow control would block a cable with three wires, or insert bytes.
+            settings.control_flags -= ControlFlags::CRTSCTS | ControlFlags::CSTOPB;
+            settings.input_flags -= InputFlags::IXOFF | InputFlags::IXANY | InputFlags::INPCK;
             termios::tcsetattr(&file, SetArg::TCSANOW, &settings)
         };
         set_raw_mode().map_err(|error| describe(error.into()))?;

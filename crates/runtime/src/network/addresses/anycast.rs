@@ -86,7 +86,9 @@ async fn maintain_anycast_address(context: TaskContext, mut kernel: KernelLoopba
     let addresses = async {
         let mut line = AnycastLine::new(settings.clone());
         loop {
-            line.sync_addresses(&mut kernel).into_iter().for_each(|report| context.report(report));
+            line.sync_addresses(&mut kernel, crate::os::clock::now())
+                .into_iter()
+                .for_each(|report| context.report(report));
             if let Ok(Some((index, result))) = tokio::time::timeout(settings.renewal_period(), results.recv()).await {
                 line.on_check_result(index, result);
             }

@@ -14,7 +14,7 @@ use hearth_net::{
     ProbeEvent, ProbeTarget, Relay, ScopedIp,
 };
 use hearth_types::{AddressSpec, NodeName, ResourceId, ResourceKind, ResourceSpec};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -42,8 +42,8 @@ pub(crate) struct Network {
     prober: AddressProber<ProbeSubject>,
     cache: Arc<InterfaceCache>,
     watcher: NetworkWatcher,
-    /// The unwatched interfaces that have changed since the last update of the address gate.
-    other_interfaces: BTreeSet<String>,
+    /// True if unwatched interfaces have changed since the last update of the address gate.
+    is_gate_update_due: bool,
     /// The earliest time for the next such update.
     gate_update_at: Instant,
     addresses: BTreeMap<ResourceId, AddressSpec>,
@@ -94,7 +94,7 @@ impl Network {
             prober,
             cache,
             watcher,
-            other_interfaces: BTreeSet::new(),
+            is_gate_update_due: false,
             gate_update_at: Instant::now(),
             addresses: BTreeMap::new(),
             interfaces: BTreeMap::new(),
@@ -211,9 +211,10 @@ impl Network {
         let delay = MIN_REFRESH_INTERVAL.saturating_sub(self.refreshed_at.elapsed());
         tokio::select! {
             biased;
-            () = tokio::time::sleep_until(self.gate_update_at.into()), if !self.other_interfaces.is_empty() => {
+            () = tokio::time::sleep_until(self.gate_update_at.into()), if self.is_gate_update_due => {
                 self.gate_update_at = Instant::now() + MIN_GATE_UPDATE_INTERVAL;
-                self.to_loop.send(LoopMessage::OtherInterfacesChanged(std::mem::take(&mut self.other_interfaces)));
+                self.is_gate_update_due = false;
+                self.to_loop.send(LoopMessage::OtherInterfacesChanged);
                 // A peer may be reachable through one of these interfaces.
                 if !self.probed_peers.is_empty() {
                     self.update_probe_targets();
@@ -245,7 +246,7 @@ impl Network {
                 if self.cache.snapshot().is_ok_and(|snapshot| self.virtual_macs.is_changing(&interface, &snapshot)) => {
             }
             NetEvent::Carrier { interface, carrier } => report_carrier(&self.to_loop, interface, carrier),
-            NetEvent::OtherInterfacesChanged(mut names) => self.other_interfaces.append(&mut names),
+            NetEvent::OtherInterfacesChanged => self.is_gate_update_due = true,
             NetEvent::InterfacesChanged => {
                 self.to_loop.send(LoopMessage::InterfacesChanged);
                 self.refresh_interfaces();

@@ -76,9 +76,8 @@ impl Recorder {
     pub(crate) fn start(directory: &Path, size: u64, start: &Start) -> io::Result<Recorder> {
         // The stored state may contain names that are no longer in any configuration file.
         let texts = start.state.iter().chain(&start.log).chain(&start.boot_note_json);
-        let words = texts.flat_map(|text| text.split('"')).filter(|word| word.contains("::"));
-        let must_encrypt =
-            Arc::new(AtomicBool::new(secrets::collect_config(&start.config) | secrets::collect_names(words)));
+        let has_secret = texts.fold(false, |has_secret, text| secrets::collect_names_in_json(text) | has_secret);
+        let must_encrypt = Arc::new(AtomicBool::new(secrets::collect_config(&start.config) | has_secret));
 
         let head = RecordingHead {
             version: start.version.clone(),

@@ -1,14 +1,17 @@
-//! The durable state of a node: a state file that is replaced as a whole, and a log of the changes since then.
+//! The durable state of a node: a state that is replaced as a whole, and a log of the changes since then.
 //!
-//! A torn last write to the log is dropped. After any other damage, both files are set aside and the node starts without state
-//! (R-LEDGER-3). Both files carry a generation number, and the log of an older state is ignored, so a crash between their two
-//! replacements loses nothing and repeats nothing.
+//! The files are preallocated and overwritten in place (see `files.rs`), so a write needs one sync, and neither a rename nor
+//! free space. The state and the log carry a generation number, and the log of an older state is ignored.
 //!
-//! The two files and one spare file have their space reserved and swap roles (see `spare.rs`), so a full disk causes no
-//! write to fail.
+//! An incomplete last write is dropped. After any other damage, the files are set aside and the node starts without state
+//! (R-LEDGER-3).
 
+#[cfg(test)]
+mod crash_tests;
 mod encryption;
+mod files;
 mod format;
+mod recovery;
 mod restart;
 #[cfg(test)]
 mod tests;
@@ -16,12 +19,10 @@ mod worker;
 
 use crate::os::spare;
 use crate::persistence::vault;
-use anyhow::anyhow;
-use format::{Damage, parse_log, parse_state};
-use nix::unistd::{AccessFlags, access};
+use files::{BLOCK_BYTES, Layout, ReservedFile, Slot, StateFiles};
+use recovery::Recovered;
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::FileExt;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -33,22 +34,23 @@ pub(crate) use worker::spawn_storage_thread;
 const STATE_FILE: &str = "state";
 const LOG_FILE: &str = "log";
 const SPARE_FILE: &str = "spare";
-/// The space that is reserved for each of the three files, unless the state is large or the file system is tiny. The state file
-/// grows with the replicated log, which is cut at 1,000 entries of typically less than 1 KiB, or twice that when encrypted.
+const LOCK_FILE: &str = "lock";
+const DATA_FILES: [&str; 3] = [STATE_FILE, SPARE_FILE, LOG_FILE];
+/// The length of each of the three files, unless the state is large or the file system is tiny. The state grows with the
+/// replicated log, which is cut at 1,000 entries of typically less than 1 KiB, or twice that when encrypted.
 const RESERVE_BYTES: u64 = 2 << 20;
 /// The growth of a file that the failover of a small cluster may cause.
 const FAILOVER_BYTES: u64 = 16 << 10;
-/// The maximum number of copies of damaged files that are kept.
-const MAX_DAMAGED_COPIES: u32 = 8;
+/// The most that the checksums and the encryption add to a text, apart from doubling its length.
+const OVERHEAD_BYTES: u64 = 128;
+/// How long to wait for the lock. A daemon that is shutting down exits within this time after it has reported its stop.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the time since the state or the log was last written, by the wall clock. Must be called before the storage is opened.
 pub(crate) fn last_write_age(directory: &Path) -> Option<Duration> {
     let modified_at = |name| std::fs::metadata(directory.join(name)).ok()?.modified().ok();
     modified_at(STATE_FILE).max(modified_at(LOG_FILE))?.elapsed().ok()
 }
-
-/// How long to wait for the lock. A daemon that is shutting down exits within this time after it has reported its stop.
-const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The contents of the state directory at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,7 +59,7 @@ pub struct StoredState {
     pub state: Option<String>,
     /// The complete log lines that follow the state.
     pub log: Vec<String>,
-    /// True if a torn last line was dropped.
+    /// True if an incomplete last write was dropped.
     pub torn: bool,
     /// If the files were damaged: which file, how, and where they were moved. The other fields are then as for an empty
     /// directory.
@@ -87,19 +89,23 @@ pub enum StorageError {
 #[derive(Debug)]
 pub struct Storage {
     directory: PathBuf,
-    /// The open log file, and the offset at which its padding begins. `None` until a log has been written for the
-    /// current generation of the state file.
-    log: Option<(File, u64)>,
+    /// The durable state and its log, in plain text. They are kept so that the files can be rewritten.
+    state: Option<String>,
+    lines: Vec<String>,
     generation: u64,
-    /// The size in bytes of the largest content that this daemon has written, or tried to write, to either file.
+    /// The copy of the state that is known to be durable, and that the next write must therefore leave alone.
+    durable_slot: Slot,
+    /// The open files; `None` if they must be rewritten before the next write.
+    files: Option<StateFiles>,
+    is_encrypted: bool,
+    /// The source of the requirement to encrypt, which tests replace.
+    is_encryption_required: fn() -> Option<bool>,
+    /// The length that the files should have at least, if there is space.
+    reserve_bytes: u64,
+    /// The size in bytes of the largest state or log that this daemon has written, or tried to write.
     largest_content_bytes: u64,
-    /// True if both files are entirely encrypted, false if they are entirely plain text; `None` until they have been
-    /// checked.
-    is_encrypted: Option<bool>,
     /// The error of the first failed write. Nothing is written after it, because the contents of the disk are unknown.
     write_error: Option<WriteError>,
-    /// The number of syncs that writes have waited for.
-    sync_count: u64,
     _lock: nix::fcntl::Flock<File>,
 }
 
@@ -116,40 +122,42 @@ impl Storage {
 
         std::fs::create_dir_all(directory).map_err(io_error(directory))?;
         let lock = lock_directory(directory)?;
-        let (stored, generation, valid_len) = match read_stored(directory)? {
-            Ok(contents) => contents,
-            Err(damage) => {
-                let aside = move_damaged_files(directory).map_err(io_error(directory))?;
-                let damage = format!("{damage}; the files were moved to {}", aside.display());
-                (StoredState { damage: Some(damage), ..StoredState::default() }, 0, 0)
+        let [state, spare, log] =
+            DATA_FILES.map(|name| directory.join(name)).map(|path| read_durably(&path).map_err(io_error(&path)));
+        let recovered = match recovery::recover(directory, &[state?, spare?, log?]) {
+            Ok(recovered) => recovered,
+            Err((name, damage)) => {
+                let aside = recovery::move_damaged_files(directory).map_err(io_error(directory))?;
+                let (path, aside) = (directory.join(name), aside.display());
+                Recovered::empty(Some(format!(
+                    "{} is damaged ({damage}); the files were moved to {aside}",
+                    path.display()
+                )))
             }
         };
+        File::open(directory).and_then(|directory| directory.sync_all()).map_err(io_error(directory))?;
 
-        let path = directory.join(LOG_FILE);
-        let log = (valid_len > 0)
-            .then(|| reopen_log(&path, valid_len as u64, stored.torn))
-            .transpose()
-            .map_err(io_error(&path))?;
-        sync_directory(directory).map_err(io_error(directory))?;
-
-        let largest_content_bytes = stored.state.as_ref().map_or(0, String::len).max(valid_len) as u64;
-        let directory = directory.to_owned();
-        Ok((
-            Storage {
-                directory,
-                log,
-                generation,
-                largest_content_bytes,
-                is_encrypted: None,
-                write_error: None,
-                sync_count: 0,
-                _lock: lock,
-            },
-            stored,
-        ))
+        let Recovered { stored, generation, slot, layout, is_encrypted } = recovered;
+        // If the files cannot be opened, the attempt to rewrite them will report that.
+        let open_files = |layout: Layout| StateFiles::open(directory, layout).ok();
+        let storage = Storage {
+            directory: directory.to_owned(),
+            state: stored.state.clone(),
+            lines: stored.log.clone(),
+            generation,
+            durable_slot: slot,
+            files: layout.and_then(open_files),
+            is_encrypted,
+            is_encryption_required: encryption::is_encryption_required,
+            reserve_bytes: RESERVE_BYTES,
+            largest_content_bytes: 0,
+            write_error: None,
+            _lock: lock,
+        };
+        Ok((storage, stored))
     }
 
-    /// Durably writes `state`, which empties the log, and then appends the lines of `log`.
+    /// Durably writes `state`, which empties the log, and then appends the lines of `log`. Each part costs one sync.
     ///
     /// # Errors
     /// After one failure every further call fails, because the contents of a disk that has
@@ -167,179 +175,135 @@ impl Storage {
         self.write_error.insert(error).clone()
     }
 
-    /// Reserves space for later writes, as far as it is available.
+    fn write(&mut self, state: Option<&str>, lines: &[String]) -> io::Result<()> {
+        if let Some(state) = state {
+            (self.state, self.lines) = (Some(state.to_owned()), Vec::new());
+        }
+        self.measure_contents(lines);
+
+        let fits = self.capacity().is_some_and(|capacity| capacity >= self.largest_content_bytes + BLOCK_BYTES);
+        if !fits || self.is_encrypted != self.should_encrypt() {
+            self.rewrite_files(self.reserve_space()?)?;
+        } else if let Some(state) = state {
+            let text = self.encode(state)?;
+            (self.generation, self.durable_slot) = (self.generation + 1, self.durable_slot.other());
+            self.files.iter_mut().try_for_each(|files| files.write_state(self.durable_slot, self.generation, &text))?;
+        }
+
+        if !lines.is_empty() {
+            let encoded = lines.iter().map(|line| self.encode(line)).collect::<io::Result<Vec<_>>>()?;
+            let files = self.files.as_mut().ok_or_else(|| io::Error::other("a log cannot precede the first state"))?;
+            files.append(self.generation, &encoded)?;
+            self.lines.extend_from_slice(lines);
+        }
+        Ok(())
+    }
+
+    /// Rewrites the files if a later write would otherwise have to, or would need free space. After a failed write, only checks
+    /// that there is enough space.
+    ///
+    /// # Errors
+    /// There is not enough space for one more failover, or a write has failed.
+    fn maintain(&mut self) -> io::Result<()> {
+        self.measure_contents(&[]);
+        let is_intact = self.is_encrypted == self.should_encrypt()
+            && self.files.as_ref().map(StateFiles::have_lost_reserve).transpose()? == Some(false);
+        let capacity = self.capacity().filter(|_| is_intact).unwrap_or(0);
+        if capacity >= self.preferred_capacity()? {
+            return Ok(());
+        }
+
+        let reserved = self.reserve_space()?;
+        if reserved > capacity && self.write_error.is_none() { self.rewrite_files(reserved) } else { Ok(()) }
+    }
+
+    fn capacity(&self) -> Option<u64> {
+        self.files.as_ref().map(StateFiles::capacity)
+    }
+
+    fn should_encrypt(&self) -> bool {
+        (self.is_encryption_required)().unwrap_or(self.is_encrypted)
+    }
+
+    fn encode(&self, text: &str) -> io::Result<String> {
+        if self.is_encrypted { vault::encrypt(&self.directory, text) } else { Ok(text.to_owned()) }
+    }
+
+    /// Updates `largest_content_bytes` for the state, and for the log with `new_lines` appended.
+    fn measure_contents(&mut self, new_lines: &[String]) {
+        let factor = 1 + u64::from(self.should_encrypt());
+        let size = |text: &String| factor * text.len() as u64 + OVERHEAD_BYTES;
+        let log_bytes = self.lines.iter().chain(new_lines).map(size).sum();
+        self.largest_content_bytes = self.largest_content_bytes.max(self.state.as_ref().map_or(0, size)).max(log_bytes);
+    }
+
+    /// Returns the length of the files that is enough for one more failover.
+    fn required_capacity(&self) -> u64 {
+        (self.largest_content_bytes * 3 / 2 + FAILOVER_BYTES).next_multiple_of(BLOCK_BYTES)
+    }
+
+    fn preferred_capacity(&self) -> io::Result<u64> {
+        let space = nix::sys::statvfs::statvfs(&self.directory)?;
+        let limit = space.blocks().saturating_mul(space.fragment_size()) / 8 / BLOCK_BYTES * BLOCK_BYTES;
+        let wanted = self.reserve_bytes.max(4 * self.largest_content_bytes).next_power_of_two();
+        Ok(wanted.min(limit).max(self.required_capacity()))
+    }
+
+    /// Allocates blocks for the files, and returns the length that they can now have. That is never less than they have.
     ///
     /// # Errors
     /// There is not enough space for one more failover, or a file cannot be opened for writing.
-    fn reserve_space(&self) -> io::Result<()> {
-        let mut files = vec![spare::open(&self.directory.join(SPARE_FILE))?];
-        for name in [STATE_FILE, LOG_FILE] {
-            match OpenOptions::new().write(true).open(self.directory.join(name)) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                file => files.push(file?),
-            }
+    fn reserve_space(&self) -> io::Result<u64> {
+        let open = |name: &str| spare::open_unchanged(&self.directory.join(name));
+        if self.generation == 0 {
+            // A state from before a reset must not become valid when `state` is created.
+            let spare = ReservedFile::open(self.directory.join(SPARE_FILE))?;
+            spare.erase(0..spare.len()?.min(BLOCK_BYTES))?;
+            spare.sync()?;
         }
 
-        let required = self.largest_content_bytes + self.largest_content_bytes / 2 + FAILOVER_BYTES;
-        files.iter().try_for_each(|file| spare::reserve_space(file, required))?;
+        let files = [open(STATE_FILE)?, open(SPARE_FILE)?, open(LOG_FILE)?];
+        let longest = files.iter().try_fold(0, |longest, file| file.metadata().map(|data| data.len().max(longest)))?;
+        let reserve = |bytes: u64| {
+            let bytes = bytes.max(longest).next_multiple_of(BLOCK_BYTES);
+            files.iter().try_for_each(|file| spare::reserve_space(file, bytes)).map(|()| bytes)
+        };
+        let required = reserve(self.required_capacity())?;
+        Ok(reserve(self.preferred_capacity()?).unwrap_or(required))
+    }
 
-        let space = nix::sys::statvfs::statvfs(&self.directory)?;
-        let limit = space.blocks().saturating_mul(space.fragment_size()) / 8;
-        let preferred_bytes = RESERVE_BYTES.max(4 * self.largest_content_bytes).next_power_of_two().min(limit);
-        // A failure is ignored: the required space is reserved, and the next call tries again.
-        let _ = files.iter().try_for_each(|file| spare::reserve_space(file, preferred_bytes));
+    /// Rewrites all files with this length, and encrypts or decrypts them as required. The log becomes part of the state,
+    /// because it cannot be replaced atomically.
+    fn rewrite_files(&mut self, mut capacity: u64) -> io::Result<()> {
+        let Some(mut state) = self.state.clone() else { return Ok(()) };
+        if !self.lines.is_empty() {
+            state =
+                hearth_controller::apply_journal(&state, &std::mem::take(&mut self.lines)).map_err(io::Error::other)?;
+            self.state = Some(state.clone());
+            self.measure_contents(&[]);
+            capacity = capacity.max(self.required_capacity());
+        }
+
+        (self.is_encrypted, self.generation) = (self.should_encrypt(), self.generation + 1);
+        let state = (self.generation, &*self.encode(&state)?);
+        self.files = Some(StateFiles::create(&self.directory, capacity, state, self.durable_slot.other())?);
+        self.durable_slot = Slot::State;
         Ok(())
     }
-
-    /// Tests whether the next write would succeed. Changes neither the state nor the log, and blocks while the disk hangs.
-    fn test_write(&self) -> io::Result<()> {
-        // After a failed swap, the directory on disk may still list the spare file as the state file.
-        if self.write_error.is_some() {
-            sync_directory(&self.directory)?;
-        }
-        access(&self.directory, AccessFlags::W_OK)?;
-
-        self.reserve_space()?;
-        if encryption::is_encryption_required() == Some(true) {
-            vault::load_or_create_key(&self.directory)?;
-        }
-
-        let mut spare = spare::open(&self.directory.join(SPARE_FILE))?;
-        spare.write_all(&[spare::PADDING; 512])?;
-        spare.sync_all()
-    }
-
-    /// Writes the state and the log lines, encrypted if that is required. Converts the existing files first if the
-    /// requirement has changed.
-    fn write(&mut self, state: Option<&str>, log: &[String]) -> io::Result<()> {
-        let must_encrypt = encryption::is_encryption_required();
-        if let Some(sealed) = must_encrypt.filter(|_| must_encrypt != self.is_encrypted) {
-            self.convert_encryption(sealed)?;
-        }
-        self.is_encrypted = must_encrypt;
-
-        if must_encrypt != Some(true) {
-            return self.write_raw(state, log);
-        }
-        let encrypt = |text: &str| vault::encrypt(&self.directory, text);
-        let (state, log) =
-            (state.map(encrypt).transpose()?, log.iter().map(|line| encrypt(line)).collect::<io::Result<Vec<_>>>()?);
-        self.write_raw(state.as_deref(), &log)
-    }
-
-    fn write_raw(&mut self, state: Option<&str>, lines: &[String]) -> io::Result<()> {
-        if let Some(state) = state {
-            self.replace_state(self.generation + 1, state)?;
-            (self.generation, self.log) = (self.generation + 1, None);
-            // The old log is obsolete now. Replacing it costs two more syncs, which a takeover should not wait for.
-            if lines.is_empty() {
-                return Ok(());
-            }
-        }
-
-        let Some((log, end)) = &mut self.log else { return self.replace_log(lines) };
-        if !lines.is_empty() {
-            let bytes = format::encode_append(lines);
-            self.largest_content_bytes = self.largest_content_bytes.max(*end + bytes.len() as u64);
-            log.write_all_at(&bytes, *end)?;
-            log.sync_data()?;
-            self.sync_count += 1;
-            *end += bytes.len() as u64;
-        }
-        Ok(())
-    }
-
-    fn replace_state(&mut self, generation: u64, state: &str) -> io::Result<()> {
-        let (head, body) = format::encode_state(generation, state);
-        self.replace_file(STATE_FILE, &head, &body).map(drop)
-    }
-
-    fn replace_log(&mut self, lines: &[String]) -> io::Result<()> {
-        let bytes = format::encode_log(self.generation, lines);
-        self.log = Some((self.replace_file(LOG_FILE, &bytes, &[])?, bytes.len() as u64));
-        Ok(())
-    }
-
-    /// Replaces a file atomically and durably, and returns it.
-    fn replace_file(&mut self, name: &str, head: &[u8], tail: &[u8]) -> io::Result<File> {
-        self.largest_content_bytes = self.largest_content_bytes.max((head.len() + tail.len()) as u64);
-        let path = self.directory.join(SPARE_FILE);
-        let file = spare::overwrite_padded(&path, head, tail)?;
-        file.sync_data()?;
-        spare::swap_with_target(&path, &self.directory.join(name))?;
-        sync_directory(&self.directory)?;
-        self.sync_count += 2;
-        Ok(file)
-    }
 }
 
-/// Opens a log whose valid lines end at `end`, and erases the remains of a torn write.
-fn reopen_log(path: &Path, end: u64, is_torn: bool) -> io::Result<(File, u64)> {
-    let log = OpenOptions::new().write(true).open(path)?;
-    spare::restrict_permissions(&log);
-    if is_torn {
-        log.write_all_at(&vec![spare::PADDING; log.metadata()?.len().saturating_sub(end) as usize], end)?;
+/// Reads a file, and syncs it: this daemon will act on contents that a killed daemon may not have flushed. Returns `None` if
+/// the file does not exist.
+fn read_durably(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    match File::open(path) {
+        Ok(file) => file.sync_data().and_then(|()| std::fs::read(path)).map(Some),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
     }
-    // This daemon will act on lines that a killed daemon may not have flushed, so they must be made durable first.
-    log.sync_data()?;
-    Ok((log, end))
-}
-
-fn sync_directory(directory: &Path) -> io::Result<()> {
-    File::open(directory)?.sync_all()
-}
-
-/// Reads the state and the log. Returns them with the state's generation and the length in bytes of the valid part of
-/// the log. The inner error describes damage.
-fn read_stored(directory: &Path) -> Result<anyhow::Result<(StoredState, u64, usize)>, StorageError> {
-    let read_file = |name| {
-        let path = directory.join(name);
-        let bytes = read_if_exists(&path);
-        bytes.map_err(|error| StorageError::Io { path: path.display().to_string(), error })
-    };
-    let (state, log) = (read_file(STATE_FILE)?, read_file(LOG_FILE)?.unwrap_or_default());
-    let damaged = |name, detail: Damage| anyhow!("{} is damaged ({detail})", directory.join(name).display());
-
-    let (mut stored, mut generation) = (StoredState::default(), 0);
-    if let Some(state) = state {
-        match parse_state(state) {
-            Ok((number, text)) => (generation, stored.state) = (number, Some(text)),
-            Err(detail) => return Ok(Err(damaged(STATE_FILE, detail))),
-        }
-    }
-    let valid_len = parse_log(&log, generation, &mut stored);
-
-    let decrypt = |text: String| vault::decrypt(directory, text);
-    let state = stored.state.take().map(decrypt);
-    let log: Option<Vec<String>> = std::mem::take(&mut stored.log).into_iter().map(decrypt).collect();
-    let (Some(log), None | Some(Some(_))) = (log, &state) else {
-        return Ok(Err(damaged("key", Damage::WrongKey)));
-    };
-    (stored.state, stored.log) = (state.flatten(), log);
-    Ok(valid_len.map(|valid_len| (stored, generation, valid_len)).map_err(|detail| damaged(LOG_FILE, detail)))
-}
-
-/// Moves the damaged state and log files unchanged into a new subdirectory. A crash between the two moves leaves a log
-/// without its state, so the next start moves the log away too.
-fn move_damaged_files(directory: &Path) -> io::Result<PathBuf> {
-    let candidate = |number| directory.join(format!("damaged-{number}"));
-    // Overwrite the last copy, so that a disk that damages the files every day does not fill up with them.
-    let number = (1..MAX_DAMAGED_COPIES).find(|number| !candidate(*number).exists()).unwrap_or(MAX_DAMAGED_COPIES);
-    let aside = candidate(number);
-    std::fs::create_dir_all(&aside)?;
-
-    for name in [STATE_FILE, LOG_FILE] {
-        match std::fs::rename(directory.join(name), aside.join(name)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-    }
-    File::open(&aside)?.sync_all()?;
-    Ok(aside)
 }
 
 fn lock_directory(directory: &Path) -> Result<nix::fcntl::Flock<File>, StorageError> {
-    let path = directory.join("lock");
+    let path = directory.join(LOCK_FILE);
     let display_path = path.display().to_string();
     let mut file = OpenOptions::new()
         .create(true)
@@ -357,14 +321,5 @@ fn lock_directory(directory: &Path) -> Result<nix::fcntl::Flock<File>, StorageEr
             Err((_, error)) => return Err(StorageError::Io { path: display_path, error: error.into() }),
         }
         std::thread::sleep(Duration::from_millis(2));
-    }
-}
-
-fn read_if_exists(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let mut bytes = Vec::new();
-    match File::open(path) {
-        Ok(mut file) => file.read_to_end(&mut bytes).map(|_| Some(bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
     }
 }

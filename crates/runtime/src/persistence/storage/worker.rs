@@ -1,23 +1,29 @@
-//! The storage thread, which carries out the controller's writes and tests the disk between them.
+//! The storage thread, which carries out the controller's writes, and the thread that tests the disk.
 //!
 //! An idle cluster may write nothing for weeks, so without the tests a failover would be the first to find a broken disk.
 
-use super::Storage;
+use super::files::{BLOCK_BYTES, ReservedFile};
 use super::restart::restart_daemon;
+use super::{LOCK_FILE, Storage, encryption};
 use crate::messages::{LoopMessage, LoopSender, PersistRequest};
 use crate::os::realtime;
 use crate::os::sys::STACK_SIZE;
 use crate::persistence::vault;
 use hearth_controller::Input;
+use nix::unistd::{AccessFlags, access};
 use std::io;
+use std::path::Path;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
 const DISK_TEST_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a test may take before the disk counts as hung. Nothing waits for a test, so a busy disk gets more time than for a write.
 const DISK_TEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The length of the file to which the tests write. Btrfs would store a shorter one inside its metadata.
+const TEST_FILE_BYTES: u64 = 2 * BLOCK_BYTES;
 
-/// Starts the thread, and returns its queue. The thread ends, and releases the directory, when the queue is dropped.
+/// Starts the threads, and returns the queue for writes. The threads end, and release the directory, when the queue is dropped.
 pub(crate) fn spawn_storage_thread(
     storage: Storage,
     to_loop: LoopSender,
@@ -25,59 +31,82 @@ pub(crate) fn spawn_storage_thread(
 ) -> io::Result<Sender<PersistRequest>> {
     let ((queue, writes), (tests, test_rx)) = (mpsc::channel(), mpsc::channel());
     let thread = |name: &str| std::thread::Builder::new().name(name.into()).stack_size(STACK_SIZE);
-    let reports = to_loop.clone();
+    let (directory, storage) = (storage.directory.clone(), Arc::new(Mutex::new(storage)));
+    let (tested, hang_reports, test_reports) = (Arc::downgrade(&storage), to_loop.clone(), to_loop.clone());
 
-    thread("disk-watch").spawn(move || report_hung_tests(&test_rx, &reports))?;
+    thread("disk-watch").spawn(move || report_hung_tests(&test_rx, &hang_reports))?;
+    thread("disk-test").spawn(move || {
+        // A write may have to wait for this thread while it holds the lock.
+        realtime::set_helper_priority(realtime);
+        run_disk_tests(&tested, &directory, &tests, &test_reports);
+    })?;
     thread("storage").spawn(move || {
         realtime::set_helper_priority(realtime);
-        run_storage_loop(storage, &writes, &tests, &to_loop);
+        run_storage_loop(&storage, &writes, &to_loop);
     })?;
     Ok(queue)
 }
 
-fn run_storage_loop(mut storage: Storage, writes: &Receiver<PersistRequest>, tests: &Sender<()>, to_loop: &LoopSender) {
-    // The next write or test reports these errors.
-    let _ = storage.disable_copy_on_write().map_err(|error| storage.record_failure(error));
-    let _ = storage.persist(None, &[]);
-    // Create the encryption key now, because the disk may be full by the time the first password has to be stored.
-    let _ = vault::load_or_create_key(&storage.directory);
+fn lock(storage: &Mutex<Storage>) -> MutexGuard<'_, Storage> {
+    storage.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
-    let (mut test_at, mut is_failure_reported) = (Instant::now() + DISK_TEST_INTERVAL, false);
+fn run_storage_loop(storage: &Mutex<Storage>, writes: &Receiver<PersistRequest>, to_loop: &LoopSender) {
+    let directory = lock(storage).directory.clone();
+    // Create the encryption key now, because the disk may be full by the time the first password has to be stored.
+    let _ = vault::load_or_create_key(&directory);
+    // The next write or test reports an error.
+    let _ = lock(storage).persist(None, &[]);
+
+    while let Ok(first) = writes.recv() {
+        let mut storage = lock(storage);
+        // All queued writes are combined, so that a slow disk delays them only once.
+        let merged = writes.try_iter().fold(first, PersistRequest::merge);
+        let result = storage.persist(merged.state.as_deref(), &merged.log);
+        to_loop.send(LoopMessage::Persisted(merged.ticket, result));
+    }
+}
+
+fn run_disk_tests(storage: &Weak<Mutex<Storage>>, directory: &Path, tests: &Sender<()>, to_loop: &LoopSender) {
+    // Allocate the file while there is space. The first test reports an error.
+    let _ = test_write(directory);
+    let mut is_failure_reported = false;
     loop {
-        // A write may have used up the spare file or much of the reserve. The next test reports an error.
-        let _ = storage.reserve_space();
-        match writes.recv_timeout(test_at.saturating_duration_since(Instant::now())) {
-            Ok(first) => {
-                // All queued writes are combined, so that a slow disk delays them only once.
-                let merged = writes.try_iter().fold(first, PersistRequest::merge);
-                let result = storage.persist(merged.state.as_deref(), &merged.log);
-                is_failure_reported |= result.is_err();
-                to_loop.send(LoopMessage::Persisted(merged.ticket, result));
-            }
-            Err(RecvTimeoutError::Timeout) => {
-                // These sends cannot fail, because the thread that watches for hung tests exits only after the storage
-                // thread.
-                let _ = tests.send(());
-                // This replaces a log that is older than the state, so that the next write only has to append.
-                let result = match storage.write_error {
-                    Some(_) => storage.test_write(),
-                    None => storage.write(None, &[]).and_then(|()| storage.test_write()),
-                };
-                let _ = tests.send(());
-                match result {
-                    Ok(()) if storage.write_error.is_some() => restart_daemon(),
-                    Err(error) if !std::mem::replace(&mut is_failure_reported, true) => {
-                        to_loop.send_input(Input::PersistFailed {
-                            ticket: 0,
-                            error: storage.record_failure(error).to_string(),
-                        });
-                    }
-                    _ => {}
+        std::thread::sleep(DISK_TEST_INTERVAL);
+        // These sends cannot fail, because the thread that watches for hung tests exits only after this one.
+        let _ = tests.send(());
+        let result = test_write(directory);
+        let Some(storage) = storage.upgrade() else { return };
+        let mut storage = lock(&storage);
+        let result = result.and_then(|()| storage.maintain());
+        let _ = tests.send(());
+
+        match result {
+            Ok(()) if storage.write_error.is_some() => restart_daemon(),
+            Ok(()) => {}
+            Err(error) => {
+                let error = storage.write_error.clone().unwrap_or_else(|| storage.record_failure(error)).to_string();
+                if !std::mem::replace(&mut is_failure_reported, true) {
+                    to_loop.send_input(Input::PersistFailed { ticket: 0, error });
                 }
-                test_at = Instant::now() + DISK_TEST_INTERVAL;
             }
-            Err(RecvTimeoutError::Disconnected) => return,
         }
+    }
+}
+
+/// Overwrites and syncs a block of the lock file, as a write of the state would. Blocks while the disk hangs.
+fn test_write(directory: &Path) -> io::Result<()> {
+    access(directory, AccessFlags::W_OK)?;
+    if encryption::is_encryption_required() == Some(true) {
+        vault::load_or_create_key(directory)?;
+    }
+
+    let file = ReservedFile::open(directory.join(LOCK_FILE))?;
+    let is_allocated = file.len()? >= TEST_FILE_BYTES;
+    match file.erase(0..TEST_FILE_BYTES).and_then(|()| file.sync()) {
+        // A node that was upgraded on a full disk has its reserve, but no space for this file.
+        Err(error) if !is_allocated && error.kind() == io::ErrorKind::StorageFull => Ok(()),
+        result => result,
     }
 }
 

@@ -14,6 +14,7 @@ use hearth_agents::script::Scripts;
 use hearth_config::Config;
 use hearth_control::{GroupReadiness, RunState, Status};
 use hearth_controller::Input;
+use hearth_net::AddressAgent;
 use hearth_types::{GroupId, NodeName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -111,16 +112,21 @@ impl ReadinessTester {
 
 impl ReadinessWorker {
     /// Starts the thread.
-    pub(crate) fn spawn(self, peers: DeployService, to_loop: LoopSender) -> std::io::Result<()> {
+    pub(crate) fn spawn(
+        self,
+        peers: DeployService,
+        agent: Arc<AddressAgent>,
+        to_loop: LoopSender,
+    ) -> std::io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.spawn(report_missing_agents(self.inputs.clone(), to_loop.clone()));
         std::thread::Builder::new()
             .name("readiness".into())
-            .spawn(move || runtime.block_on(self.run(&peers, &to_loop)))
+            .spawn(move || runtime.block_on(self.run(&peers, &agent, &to_loop)))
             .map(drop)
     }
 
-    async fn run(mut self, peers: &DeployService, to_loop: &LoopSender) {
+    async fn run(mut self, peers: &DeployService, agent: &AddressAgent, to_loop: &LoopSender) {
         let (mut reported, mut due_at, mut requesters) = (BTreeMap::new(), Instant::now() + SETTLE_TIME, Vec::new());
         to_loop.send_input(Input::Readiness(BTreeMap::new()));
         loop {
@@ -135,7 +141,7 @@ impl ReadinessWorker {
 
             let (inputs, began_at) = (self.inputs.borrow_and_update().clone(), Instant::now());
             let results = tokio::select! {
-                results = round::test_groups(&inputs, peers) => Some(results),
+                results = round::test_groups(&inputs, peers, agent) => Some(results),
                 Ok(()) = self.inputs.changed() => None,
             };
             let Some(results) = results.filter(|_| !self.inputs.has_changed().unwrap_or(false)) else {

@@ -14,7 +14,11 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 /// Tests each group that is running on another node and could move to this one.
-pub(super) async fn test_groups(inputs: &TestInputs, peers: &DeployService) -> Vec<GroupReadiness> {
+pub(super) async fn test_groups(
+    inputs: &TestInputs,
+    peers: &DeployService,
+    agent: &hearth_net::AddressAgent,
+) -> Vec<GroupReadiness> {
     let config = &*inputs.config;
     // The instances of a clone are monitored instead.
     let groups = config.permitted_groups().filter(|group| group.clone_role().is_none());
@@ -25,7 +29,10 @@ pub(super) async fn test_groups(inputs: &TestInputs, peers: &DeployService) -> V
 
     let host = HostFacts::read(config, |group| !group.is_instance() && inputs.remote_groups.contains_key(&group.id));
     let context = host.context(&inputs.scripts, true);
-    let (mut round, mut results) = (Round { config, context, peers, probed_interfaces: BTreeMap::new() }, Vec::new());
+    let mut members = groups.iter().flat_map(|(group, _)| &group.resources);
+    let gate_failure = members.any(|spec| spec.address().is_some()).then(|| agent.test_gate()).flatten();
+    let mut round = Round { config, context, peers, gate_failure, probed_interfaces: BTreeMap::new() };
+    let mut results = Vec::new();
     for (group, owner) in groups {
         let mut tests = round.test_group(group, owner).await;
         tests.iter_mut().for_each(|test| test.text = to_single_line(&crate::secrets::mask_external(&test.text)));
@@ -38,6 +45,8 @@ struct Round<'a> {
     config: &'a Config,
     context: ReadinessContext<'a>,
     peers: &'a DeployService,
+    /// The reason why the address gate would not open.
+    gate_failure: Option<String>,
     /// The result of the probe on each interface, by its index. One virtual IP stands for all others there.
     probed_interfaces: BTreeMap<u32, Readiness>,
 }
@@ -72,6 +81,9 @@ impl Round<'_> {
     /// `None` for other resources, and for an address that is routed to its owner.
     fn probe_address(&mut self, group: &GroupSpec, spec: &ResourceSpec) -> Option<Readiness> {
         let (address, network, addressing) = (spec.address()?, self.context.network, &self.config.addressing);
+        if let Some(reason) = &self.gate_failure {
+            return Some(Err(ReadinessError::Failed(reason.clone())));
+        }
         let (link, prefix) = network.placement(address).ok()?;
         let is_routed = prefix == if address.ip.is_ipv4() { 32 } else { 128 }
             || addressing.providers.contains_key(&spec.id)

@@ -125,7 +125,7 @@ fn one_more_log_entry_per_failover_exceeds_every_limit() {
 }
 
 /// Harm: on a busy disk, every sync delays a takeover by up to a second. The daemon merges the writes of one input, and a
-/// state file alone costs two syncs.
+/// state file alone costs one sync.
 #[test]
 fn a_takeover_waits_for_one_state_file_and_no_other_write() {
     for seed in 0..SEED_COUNT {

@@ -65,6 +65,23 @@ fn read_far_end(line: &FakeSerialLine) -> Vec<u8> {
     }
 }
 
+/// Harm: the port keeps the flow control or the stop bits of its last user, and no heartbeat arrives.
+#[test]
+fn a_line_inherits_no_flow_control_or_stop_bits() {
+    use nix::sys::termios::{ControlFlags, InputFlags, SetArg, tcgetattr, tcsetattr};
+    let line = FakeSerialLine::new();
+    let (control, input) = (ControlFlags::CRTSCTS | ControlFlags::CSTOPB, InputFlags::IXON | InputFlags::IXOFF);
+    let mut settings = tcgetattr(&line.far_end).unwrap();
+    settings.control_flags |= control;
+    settings.input_flags |= input;
+    tcsetattr(&line.far_end, SetArg::TCSANOW, &settings).unwrap();
+    assert!(tcgetattr(&line.far_end).unwrap().control_flags.contains(control));
+
+    let _ports = open_line(&line);
+    let settings = tcgetattr(&line.far_end).unwrap();
+    assert!(!settings.control_flags.intersects(control) && !settings.input_flags.intersects(input));
+}
+
 #[test]
 fn r_wire_8_two_nodes_exchange_packets_over_a_serial_line() {
     let (left, right) = (FakeSerialLine::new(), FakeSerialLine::new());
