@@ -156,12 +156,17 @@ pub(crate) async fn attempt_check(scripts: &Scripts, check: &HealthCheck<'_>, ti
             }
             HealthCheck::Process(name) => find_process(name).await.map(drop),
             HealthCheck::Carrier(interface) => check_carrier(interface),
+            HealthCheck::Script(name) => crate::named_script::run_check(scripts, name, timeout).await,
             HealthCheck::Command { program, args } => run_command(scripts, program, args, timeout).await?.1,
         }
     };
 
     // A command has its own timeout, which also kills the processes that it started.
-    let limit = if matches!(check, HealthCheck::Command { .. }) { timeout * 2 + ATTEMPT_TIMEOUT } else { timeout };
+    let limit = if matches!(check, HealthCheck::Command { .. } | HealthCheck::Script(_)) {
+        timeout * 2 + ATTEMPT_TIMEOUT
+    } else {
+        timeout
+    };
     let timed_out = |_| bail!("{} did not respond within {}", describe_target(check), format_duration(timeout));
     tokio::time::timeout(limit, operation).await.unwrap_or_else(timed_out)
 }
@@ -172,9 +177,10 @@ fn describe_target(check: &HealthCheck<'_>) -> String {
         HealthCheck::Http { tls, server, path, .. } => {
             format!("{}://{server}{path}", if *tls { "https" } else { "http" })
         }
-        HealthCheck::Command { program: name, .. } | HealthCheck::Process(name) | HealthCheck::Carrier(name) => {
-            (*name).to_owned()
-        }
+        HealthCheck::Command { program: name, .. }
+        | HealthCheck::Process(name)
+        | HealthCheck::Carrier(name)
+        | HealthCheck::Script(name) => (*name).to_owned(),
     }
 }
 
@@ -228,7 +234,7 @@ pub(crate) async fn run_command(
     Ok((finished, result))
 }
 
-fn command_result(program: &str, finished: &ProcessResult, timeout: Duration) -> Result<()> {
+pub(crate) fn command_result(program: &str, finished: &ProcessResult, timeout: Duration) -> Result<()> {
     // Prefer a line that reports an error to the advice that may follow it.
     let error = reason::first_error(&finished.output).map(|error| format!("{OUTPUT_SEPARATOR}{error}"));
     let output = || error.unwrap_or_else(|| reason::reason_suffix(finished));

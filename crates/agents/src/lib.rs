@@ -27,6 +27,7 @@ pub mod filesystem;
 mod hash;
 pub mod http;
 pub mod metadata;
+pub mod named_script;
 pub mod node_check;
 mod operation;
 pub mod process;

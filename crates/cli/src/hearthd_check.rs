@@ -4,10 +4,11 @@ use hearth_config::{
     Config, Diagnostic, Environment, FileKind, InterfaceFacts, KEYWORDS, Level, ParseResult, Sources, is_built_in,
     parse,
 };
+use hearth_director::BalancerDiagnostic;
 use hearth_types::{AgentClass, GroupSpec};
 use std::net::IpAddr;
 
-/// A node on which every agent and program that the file names is installed.
+/// A node on which every agent and program that the file names is installed, and every host name resolves.
 struct FullyInstalledNode<'a> {
     name: &'a str,
 }
@@ -26,7 +27,11 @@ impl Environment for FullyInstalledNode<'_> {
     }
 
     fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, String> {
-        Ok(host.parse().into_iter().collect())
+        // Each name gets its own addresses in the ranges for benchmarks and documentation.
+        let number = host.bytes().fold(0_u16, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+        let [high, low] = number.to_be_bytes();
+        let invented = || vec![[198, 18, high, low].into(), [0x2001, 0xdb8, 0, 0, 0, 0, 1, number].into()];
+        Ok(host.parse().map_or_else(|_| invented(), |address| vec![address]))
     }
 
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {
@@ -72,20 +77,27 @@ pub(crate) struct CheckResult {
 /// Parses the configuration files that `file` supplies, assuming that every agent and program is installed. Returns
 /// `None` if the files have an error.
 pub(crate) fn parse_config(file: impl Fn(FileKind) -> Option<String>) -> Option<Config> {
-    parse_files(file)?.config
+    parse_on_each_node(file).next()?.config
 }
 
-/// Parses the files as [`parse_config`] does, and also returns their diagnostics. Returns `None` if they name no node.
-pub(crate) fn parse_files(file: impl Fn(FileKind) -> Option<String>) -> Option<ParseResult> {
-    let ha_cf = file(FileKind::HaCf)?;
-    let first_node = ha_cf.lines().find_map(|line| line.strip_prefix("node ")?.split_whitespace().next())?.to_owned();
-    let sources = Sources {
-        ha_cf: Some(ha_cf),
-        haresources: file(FileKind::Haresources),
-        crm: file(FileKind::Crm),
-        ..sources_with_dummy_key()
-    };
-    Some(parse(&sources, &FullyInstalledNode { name: &first_node }))
+/// Returns the first error that any node has in the files, under the assumptions of [`parse_config`].
+pub(crate) fn find_error(file: impl Fn(FileKind) -> Option<String>) -> Option<Diagnostic> {
+    parse_on_each_node(file).flat_map(|parsed| parsed.diagnostics).find(|diagnostic| diagnostic.level == Level::Error)
+}
+
+/// Returns the first error in a file for `ldirectord::`, assuming that every program is installed.
+pub(crate) fn find_balancer_error(text: &str) -> Option<BalancerDiagnostic> {
+    let diagnostics = hearth_director::ldirectord::parse(text, &FullyInstalledNode { name: "" }).diagnostics;
+    diagnostics.into_iter().find(|diagnostic| diagnostic.level == Level::Error)
+}
+
+/// Parses the files as each node on the first `node` line does.
+fn parse_on_each_node(file: impl Fn(FileKind) -> Option<String>) -> impl Iterator<Item = ParseResult> {
+    let (ha_cf, haresources, crm) = (file(FileKind::HaCf), file(FileKind::Haresources), file(FileKind::Crm));
+    let line = ha_cf.iter().flat_map(|text| text.lines()).find_map(|line| line.strip_prefix("node "));
+    let nodes: Vec<String> = line.unwrap_or_default().split_whitespace().map(str::to_owned).collect();
+    let sources = Sources { ha_cf, haresources, crm, ..sources_with_dummy_key() };
+    nodes.into_iter().map(move |name| parse(&sources, &FullyInstalledNode { name: &name }))
 }
 
 fn sources_with_dummy_key() -> Sources {

@@ -1,14 +1,20 @@
 //! `hearth import`: translates the files of keepalived or Pacemaker, and reports the outcome for every line.
 
 use crate::error::{CliError, Exit};
+use crate::hearthd_check;
 use crate::output::write_stdout;
 use clap::{Args, Subcommand};
+use hearth_config::FileKind;
 use hearth_import::pacemaker::{self, Cib, Corosync, NetworkLookup, NodeAddresses};
 use hearth_import::{FileSource, ImportResult, LocalFiles, OutputFile, keepalived};
 use std::io::Write as _;
 use std::net::IpAddr;
+use std::ops::Range;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+
+/// The longest part of a generated file that a refusal quotes.
+const MAX_QUOTED_BYTES: usize = 80;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ImportCommand {
@@ -65,7 +71,7 @@ pub(crate) fn run(command: &ImportCommand) -> Result<Exit, CliError> {
     write_stdout(&translation.report_text(options.verbose))?;
     require_complete(&translation)?;
 
-    if let Some(config) = crate::hearthd_check::parse_config(|kind| generated_text(&translation, kind)) {
+    if let Some(config) = hearthd_check::parse_config(|kind| generated_text(&translation, kind)) {
         let forecast = crate::check::forecast::Forecast::new(&config).protection_summary();
         write_stdout(&format!("With these files:\n  {}\n\n", hearth_display::sanitize(&forecast)))?;
     }
@@ -92,7 +98,7 @@ pub(crate) fn read_keepalived(
 
 /// Translates the keepalived.conf of all nodes.
 pub(crate) fn translate_keepalived(nodes: &[keepalived::KeepalivedNode]) -> Result<ImportResult, CliError> {
-    keepalived::translate(nodes).map(apply_limits).map_err(|error| {
+    keepalived::translate(nodes).map(check_files).map_err(|error| {
         CliError::from_error(Exit::Usage, error).help("write: hearth import keepalived lb1=lb1.conf lb2=lb2.conf")
     })
 }
@@ -111,31 +117,47 @@ pub(crate) fn translate_pacemaker(
         crm_text: file.crm_text(),
         problems: file.problems(),
         line_of: &|offset| file.line_of_crm_offset(offset),
-        check: crate::hearthd_check::crm_diagnostics,
+        check: hearthd_check::crm_diagnostics,
     };
-    Ok(apply_limits(pacemaker::translate(&corosync, &cib, network)))
+    Ok(check_files(pacemaker::translate(&corosync, &cib, network)))
 }
 
-/// Refuses an import whose files would exceed a limit of `hearth check`.
-fn apply_limits(mut translation: ImportResult) -> ImportResult {
-    let exceeded_by_text = translation.files.iter().find_map(|file| {
-        let reason = hearth_runtime::files::check_limits(&file.text).err()?;
-        Some(format!("the generated file {} would be {reason}", file.name))
-    });
-    let exceeded_by_contents = || {
-        let diagnostics = crate::hearthd_check::parse_files(|kind| generated_text(&translation, kind))?.diagnostics;
-        diagnostics
-            .into_iter()
-            .find(|diagnostic| diagnostic.code.starts_with("too-many-"))
-            .map(|diagnostic| diagnostic.title)
-    };
-    if let Some(reason) = exceeded_by_text.or_else(exceeded_by_contents) {
+/// Refuses an import whose files `hearth check` would reject on any of their nodes.
+fn check_files(mut translation: ImportResult) -> ImportResult {
+    if !translation.is_refused()
+        && let Some(reason) = find_error(&translation)
+    {
         translation.refuse(reason);
     }
     translation
 }
 
-fn generated_text(translation: &ImportResult, kind: hearth_config::FileKind) -> Option<String> {
+fn find_error(translation: &ImportResult) -> Option<String> {
+    let error_in_text = |file: &OutputFile| {
+        if let Err(reason) = hearth_runtime::files::check_limits(&file.text) {
+            return Some(format!("the generated file {} would be {reason}", file.name));
+        }
+        let diagnostic = file.name.starts_with("lvs-").then(|| hearthd_check::find_balancer_error(&file.text))??;
+        Some(describe_error(file, Some(diagnostic.span), &diagnostic.title))
+    };
+    translation.files.iter().find_map(error_in_text).or_else(|| {
+        let diagnostic = hearthd_check::find_error(|kind| generated_text(translation, kind))?;
+        let file = translation.files.iter().find(|file| file.name == diagnostic.file.name())?;
+        Some(describe_error(file, diagnostic.span, &diagnostic.title))
+    })
+}
+
+/// Describes an error in a generated file. The operator cannot look that file up, so the text at `span` is quoted.
+fn describe_error(file: &OutputFile, span: Option<Range<usize>>, title: &str) -> String {
+    let word = span
+        .and_then(|span| file.text.get(span))
+        .filter(|word| !title.contains(word) && word.len() <= MAX_QUOTED_BYTES);
+    let place =
+        word.filter(|_| file.name != FileKind::Crm.name()).map(|word| format!(" at `{word}`")).unwrap_or_default();
+    format!("`hearth check` would reject the generated file {}{place}: {title}", file.name)
+}
+
+fn generated_text(translation: &ImportResult, kind: FileKind) -> Option<String> {
     Some(translation.files.iter().find(|generated| generated.name == kind.name())?.text.clone())
 }
 

@@ -158,7 +158,7 @@ fn fencing_delay_with(cluster: &ClusterConfig, pill_time: Duration) -> (Duration
         return (fence, 1);
     }
     let peer_turn = pairs()
-        .map(|(fencing_node, target)| fencing.head_start(fencing_node, target, pill_time))
+        .map(|(fencing_node, target)| fencing.head_start((fencing_node, target), pill_time, None))
         .max()
         .unwrap_or_default();
     (peer_turn.saturating_add(fence), 2)

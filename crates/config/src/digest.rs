@@ -111,7 +111,7 @@ fn settings_digest<'a>(cluster: &'a ClusterConfig, rename: impl Fn(&'a NodeName)
     hash.value()
 }
 
-/// Returns a digest of the address settings, hooks and `ready::` tests, or `None` if there are none. Each node reads these from its
+/// Returns a digest of the address settings, hooks, scripts and `ready::` tests, or `None` if there are none. Each node reads these from its
 /// own files, but they should be equal on all nodes that may own a group. Arguments are left out, because they may differ between nodes.
 pub fn local_settings_digest(config: &Config) -> Option<u64> {
     let mut hash = FieldHasher::new();
@@ -119,6 +119,9 @@ pub fn local_settings_digest(config: &Config) -> Option<u64> {
     for (group, hooks) in &config.hooks {
         hash.write_text(group.as_str());
         hash.write_texts(hooks.iter().map(|hook| hook.program.as_str()));
+    }
+    for script in &config.scripts {
+        hash.write_texts([script.name.as_str(), &script.program].into_iter());
     }
     for (group, tests) in &config.readiness_tests {
         hash.write_text(group.as_str());

@@ -89,6 +89,7 @@ pub(crate) const DIRECTIVES: &[&str] = &[
     "wire_version",
     "timeout",
     "alert",
+    "script",
 ];
 /// The directives that may occur more than once.
 pub(crate) const REPEATABLE_DIRECTIVES: &[&str] = &[
@@ -117,6 +118,7 @@ pub(crate) const REPEATABLE_DIRECTIVES: &[&str] = &[
     "stonith",
     "stonith_host",
     "alert",
+    "script",
 ];
 /// The directives that take exactly one word.
 pub(crate) const SINGLE_VALUED: &[&str] = &[
@@ -137,8 +139,19 @@ pub(crate) const SINGLE_VALUED: &[&str] = &[
     "wire_version",
 ];
 /// The directives whose values may contain any character, including quotes.
-pub(crate) const FREE_FORM: &[&str] =
-    &["cluster", "logfile", "debugfile", "alert", "apiauth", "respawn", "failfast", "env", "stonith", "stonith_host"];
+pub(crate) const FREE_FORM: &[&str] = &[
+    "cluster",
+    "logfile",
+    "debugfile",
+    "alert",
+    "apiauth",
+    "respawn",
+    "failfast",
+    "env",
+    "stonith",
+    "stonith_host",
+    "script",
+];
 /// The values that `logfacility` accepts.
 pub(crate) const SYSLOG_FACILITIES: &[&str] = &[
     "auth", "authpriv", "cron", "daemon", "ftp", "kern", "lpr", "mail", "news", "syslog", "user", "uucp", "local0",

@@ -115,9 +115,12 @@ fn drop_unknown_targets(file: &mut HaCf) {
     file.cluster.fencing.topology.retain(|target, _| nodes.contains(target));
 }
 
-/// Gives fence programs their default timeout, unless the files set one.
+/// Sets the turn, and gives fence programs their default timeout unless the files set one.
 fn apply_default_timeout(file: &mut HaCf, report: &mut Report) {
     let fencing = &mut file.cluster.fencing;
+    let delay = fencing.devices.iter().filter_map(|device| device.settings.delay).chain(fencing.turn).max();
+    fencing.turn = delay.or(file.has_fence_timeout.then_some(fencing.timeout));
+    fencing.measures_turn = fencing.turn.is_none() && fencing.is_configured();
     if file.has_fence_timeout
         || file.has_stonith_timeout
         || fencing.devices.iter().all(|device| device.kind == FenceKind::Disk)

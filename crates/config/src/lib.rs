@@ -27,6 +27,7 @@ mod haresources;
 mod interface_names;
 mod lex;
 mod name;
+mod named_scripts;
 mod node_lines;
 mod other_syntax;
 mod outage;
@@ -93,6 +94,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     let models = sources.crm.as_ref().map(|text| crm::parse(text, environment, &mut file, &mut crm_report));
     if sources.ha_cf.is_some() {
         checks::check_ha_cf(&mut file, &mut ha_cf_report);
+        named_scripts::check_lines(&file, environment, &mut ha_cf_report);
     }
 
     let mut haresources_report = Report::new(FileKind::Haresources);
@@ -102,6 +104,11 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     let mut mounts = alloc::collections::BTreeMap::new();
     let (mut groups, names, mut observers) =
         haresources::parse(sources, nodes, &file.defaults, environment, &mut mounts, &mut haresources_report);
+
+    if !ha_cf_report.diagnostics.iter().any(|diagnostic| ["bad-script", "open-quotes"].contains(&diagnostic.code)) {
+        let text = sources.haresources.as_deref().unwrap_or("");
+        named_scripts::check_references(text, &file.scripts, &mut haresources_report);
+    }
 
     let (mut rules, haresources_count) = (Rules::default(), groups.len());
     let crm = sources.crm.as_deref().filter(|text| crm::has_resources(text));
@@ -185,6 +192,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
         names,
         hooks,
         readiness_tests,
+        scripts: file.scripts.into_iter().map(|line| line.script).collect(),
         addressing,
         keys,
     };

@@ -181,7 +181,7 @@ fn split_lines(text: &str) -> Vec<Line<'_>> {
         let directive = tokens.first().and_then(|word| canonical_directive(word.text));
         let tokens = match directive {
             // A quoted password may contain `#`.
-            Some("stonith_host") => split_quoted_words(text, 0),
+            Some("stonith_host" | "script") => split_quoted_words(text, 0),
             Some(_) => tokens,
             None => words(text, 0, false),
         };

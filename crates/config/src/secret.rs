@@ -384,6 +384,9 @@ fn find_in_ha_cf(text: &str) -> Vec<Range<usize>> {
 
         found.extend(find_in_other_line(line, start));
         found.extend(webhook_paths(&words));
+        if directive == Some("script") {
+            found.extend(spans::find_embedded(line).into_iter().map(|span| start + span.start..start + span.end));
+        }
         if !in_device {
             // A line such as `password X` comes from another file format.
             let is_secret_line = directive.is_none() && suggests_secret(first.text);

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use core::time::Duration;
 use hearth_model::CompiledModel;
+use hearth_types::named_script::{NamedScript, SCRIPT_PREFIX};
 use hearth_types::{NodeName, ResourceModel};
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +39,8 @@ pub struct Config {
     pub hooks: BTreeMap<hearth_types::GroupId, Vec<Hook>>,
     /// The `ready::` words of each group. They decide nothing, so they are neither recorded nor part of the digest.
     pub readiness_tests: BTreeMap<hearth_types::GroupId, Vec<String>>,
+    /// The `script` lines of ha.cf for all nodes. They may contain passwords, so they are not recorded.
+    pub scripts: Vec<NamedScript>,
     /// How clients reach the virtual IPs, and how they learn of a move.
     pub addressing: crate::Addressing,
     /// The keys from authkeys. They are never serialised, because a node's recordings are read by people who must not
@@ -94,7 +97,7 @@ impl Config {
 /// A program that is called when the state of a group changes on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hook {
-    /// The full path of the program.
+    /// The full path of the program, or `script:NAME`.
     pub program: String,
     /// The arguments that precede those that describe the change.
     pub args: Vec<String>,
@@ -103,6 +106,11 @@ pub struct Hook {
 }
 
 impl Hook {
+    /// Returns the name of the script in ha.cf that the hook runs, if it does not run a program.
+    pub fn script_name(&self) -> Option<&str> {
+        self.program.strip_prefix(SCRIPT_PREFIX)
+    }
+
     /// Returns the hook as written in haresources.
     pub fn haresources_token(&self) -> String {
         self.args.iter().fold(alloc::format!("notify::{}", self.program), |word, argument| word + "::" + argument)

@@ -104,6 +104,9 @@ pub struct Fence {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "turns")]
     time_slots: Option<FenceTimeSlots>,
+    /// True while the target is known to have been off since its last heartbeat. It cannot fence back, so no slot applies.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    is_target_off: bool,
 }
 
 impl Fence {
@@ -123,6 +126,7 @@ impl Fence {
             devices_left_off: BTreeSet::new(),
             power_on_queue: Vec::new(),
             time_slots: None,
+            is_target_off: false,
         }
     }
 
@@ -132,12 +136,22 @@ impl Fence {
         self.time_slots.get_or_insert(time_slots);
     }
 
+    /// Records whether the devices have reported the target as off since its last heartbeat (R-PAIR-2).
+    pub fn set_target_off(&mut self, is_off: bool) {
+        self.is_target_off = is_off;
+    }
+
+    /// Returns how long the next attempt is delayed only because it must wait for a time slot.
+    pub fn wait_for_time_slot(&self, now: Timestamp) -> Duration {
+        self.next_deadline(now).map_or(Duration::ZERO, |at| at.since(self.not_before.max(now)))
+    }
+
     /// Returns the earliest time, at or after `now`, for the next command. Only the first command of an attempt waits
     /// for a time slot, because a slot is long enough to try all levels.
     fn next_command_at(&self, now: Timestamp) -> Timestamp {
         let at = self.not_before.max(now);
         self.time_slots
-            .filter(|_| self.level == 0 && self.confirmations == 0)
+            .filter(|_| self.level == 0 && self.confirmations == 0 && !self.is_target_off)
             .map_or(at, |time_slots| time_slots.next_start_time(at))
     }
 

@@ -109,18 +109,18 @@ impl Statement {
         self.children.iter().for_each(|child| child.collect_secrets(secrets));
     }
 
-    /// Appends the findings of the block to `out`. `explain` supplies the finding for an unmarked statement, and that
+    /// Appends the findings of the block to `out`. `explain` receives a block and an unmarked statement in it. Its
     /// finding covers the statement's whole block.
     pub(crate) fn collect_findings(
         &self,
-        explain: &dyn Fn(&Statement) -> (ImportVerdict, String),
+        explain: &dyn Fn(&Statement, &Statement) -> (ImportVerdict, String),
         out: &mut Vec<ImportFinding>,
     ) {
         for child in &self.children {
             let mut findings = child.findings.borrow().clone();
             let is_translated = findings.iter().any(|(verdict, _)| *verdict == ImportVerdict::Translated);
             if findings.is_empty() {
-                findings.push(explain(child));
+                findings.push(explain(self, child));
             } else if child.tokens.iter().any(|token| token.contains(char::REPLACEMENT_CHARACTER)) {
                 findings =
                     vec![(ImportVerdict::Impossible, "this line is not valid UTF-8; save the file as UTF-8".into())];

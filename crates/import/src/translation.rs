@@ -18,6 +18,8 @@ pub(crate) enum ImportVerdict {
     /// The cluster will behave differently. The value names the kind of change for `hearth migrate --accept`. It is in
     /// kebab case, and must not change, because scripts contain it.
     Changed(&'static str),
+    /// Hearth prefers safety at the cost of some seconds, which need not be accepted. The value names the difference.
+    Safer(&'static str),
     /// Hearth cannot run this configuration.
     Impossible,
 }
@@ -38,7 +40,10 @@ impl ImportFinding {
 
     /// Returns the finding as a line of the report.
     fn render(&self) -> String {
-        let name = self.change().map(|name| format!("[{name}] ")).unwrap_or_default();
+        let name = match self.verdict {
+            ImportVerdict::Changed(name) | ImportVerdict::Safer(name) => format!("[{name}] "),
+            _ => String::new(),
+        };
         let separator = if self.location.is_empty() || self.text.is_empty() { "" } else { ": " };
         let mut text = secrets::mask(&self.text);
         hearth_config::name_odd_character(&mut text, &self.location);
@@ -144,6 +149,7 @@ impl ImportResult {
             _ => section("Translated", |verdict| verdict == ImportVerdict::Translated),
         };
         text += &section("Same behaviour", |verdict| verdict == ImportVerdict::Same);
+        text += &section("Safer, but slower", |verdict| matches!(verdict, ImportVerdict::Safer(_)));
         text += &section("Changed behaviour", |verdict| matches!(verdict, ImportVerdict::Changed(_)));
         text += &section("Refused as impossible", |verdict| verdict == ImportVerdict::Impossible);
 

@@ -141,6 +141,8 @@ pub struct Layout {
     pub self_fence: Option<Duration>,
     /// The timeout for a command to a fence device.
     pub fence_timeout: Duration,
+    /// True if `fence_timeout` is only a limit, as `stonith-timeout` is, so that the nodes derive the turn from their devices.
+    pub derives_fence_turn: bool,
     /// True if every node has an alert script.
     pub alerts: bool,
     /// The node that is added to or removed from the list of nodes during the run.
@@ -206,6 +208,7 @@ impl Layout {
             late_watchdog: false,
             self_fence: None,
             fence_timeout: ms(1000),
+            derives_fence_turn: false,
             alerts: false,
             changing_node: None,
             adds_node: false,
@@ -314,6 +317,9 @@ impl Layout {
     /// Returns the fencing configuration of a node. By default, every node can use the power strips and the power switch
     /// of every other.
     fn fencing(&self, node: usize) -> Fencing {
+        let (timeout, measures_turn) = (self.fence_timeout, self.derives_fence_turn);
+        let timing =
+            Fencing { timeout, turn: (!measures_turn).then_some(timeout), measures_turn, ..Fencing::default() };
         let device = |kind: &str, name: &NodeName| FenceDevice {
             name: format!("{kind}-{name}"),
             program: "/usr/lib/stonith/plugins/external/switch".into(),
@@ -329,7 +335,7 @@ impl Layout {
         if let Some(target) = self.only_fence_targets.get(node) {
             let devices = vec![FenceDevice { name: "switch".into(), ..device("switch", &self.names[*target]) }];
             let covers_only_peer = *target != node;
-            return Fencing { devices, timeout: self.fence_timeout, covers_only_peer, ..Fencing::default() };
+            return Fencing { devices, covers_only_peer, ..timing };
         }
 
         let disk = FenceDevice {
@@ -358,19 +364,14 @@ impl Layout {
         let names = self.names.iter().enumerate().filter(|_| self.supplies != PowerSupplies::One);
         let topology = names.map(|(number, name)| (name.clone(), levels_of(number))).collect();
         let devices = devices.into_iter().chain(self.shared_disk.then_some(disk)).collect();
-        Fencing {
-            devices,
-            timeout: self.fence_timeout,
-            topology,
-            starts_alone: self.starts_without_peer,
-            ..Fencing::default()
-        }
+        Fencing { devices, topology, starts_alone: self.starts_without_peer, ..timing }
     }
 
     /// Returns the configuration of a node in one variant.
     pub fn config(&self, node: usize, variant: usize) -> Config {
         let nodes = self.initial_node_list(node);
         let config = Config {
+            scripts: Vec::new(),
             cluster: ClusterConfig {
                 name: "sim".into(),
                 local: self.names[node].clone(),

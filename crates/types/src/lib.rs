@@ -19,6 +19,7 @@ pub mod instance;
 pub mod invariant;
 pub mod lookup;
 mod name;
+pub mod named_script;
 pub mod node;
 pub mod op;
 pub mod output;

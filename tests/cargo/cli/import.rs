@@ -7,7 +7,7 @@ use std::process::Command;
 const KEEPALIVED_CONF: &str = "vrrp_script proxy {\n script \"killall -0 haproxy\"\n interval 2\n fall 3\n}\n\
     vrrp_instance web {\n interface eth0\n virtual_router_id 7\n priority PRIORITY\n preempt_delay 30\n\
     virtual_ipaddress {\n 192.0.2.50/24\n }\n track_script {\n proxy\n }\n}\n";
-const COROSYNC_CONF: &str = "totem {\n cluster_name: shop\n token: 5000\n}\nnodelist {\n node {\n name: db1\n \
+pub(super) const COROSYNC_CONF: &str = "totem {\n cluster_name: shop\n token: 5000\n}\nnodelist {\n node {\n name: db1\n \
     ring0_addr: 192.0.2.1\n }\n node {\n name: db2\n ring0_addr: 192.0.2.2\n }\n}\nquorum {\n two_node: 1\n}\n";
 
 /// Writes the files, runs `hearth import` in their directory, and returns its exit code and all output.
@@ -38,10 +38,11 @@ fn priorities_checks_and_preempt_delay_are_translated_even_with_bom_and_crlf() {
 
         let (ha_cf, haresources) =
             (read_output(directory.path(), "ha.cf"), read_output(directory.path(), "haresources"));
-        let check = "needs::/etc/ha.d/keepalived/check-1";
+        let check = "needs::script:proxy";
         let expected = format!("lb2,lb1 name::web 192.0.2.50/24/eth0 priority::lb2=110::lb1=90 {check}");
         assert!(haresources.contains(&expected), "{haresources}");
-        for line in ["auto_failback on 30".to_owned(), format!("monitor 2 {check}"), format!("fall 3 {check}")] {
+        let lines = ["auto_failback on 30", "script proxy killall -0 haproxy"].map(String::from);
+        for line in lines.into_iter().chain([format!("monitor 2 {check}"), format!("fall 3 {check}")]) {
             assert!(ha_cf.lines().any(|actual| actual == line), "`{line}` is missing in {ha_cf}");
         }
         let key = std::fs::metadata(directory.path().join("new/authkeys")).unwrap();
@@ -193,10 +194,17 @@ fn each_change_in_behaviour_has_a_name() {
     }
 }
 
+#[test]
+fn the_turns_of_a_fenced_pair_are_named_but_are_no_change() {
+    let cib = "primitive shop Dummy\nprimitive pdu stonith:fence_apc params pcmk_host_list=\"db1 db2\"\n";
+    let (_, output, _) = import_pacemaker(COROSYNC_CONF, cib);
+    assert!(output.contains("[fence-turn] ") && output.contains("Verdict: same behaviour"), "{output}");
+}
+
 /// Harm: an imported unfenced cluster of three does not fail over, or sends its heartbeats unencrypted.
 #[test]
 fn unfenced_takeover_and_encryption_are_carried_over() {
-    let node = |number| format!("node {{\nname: db{number}\nring0_addr: 127.0.0.{number}\n}}\n");
+    let node = |number| format!("node {{\nname: db{number}\nring0_addr: 192.0.2.{number}\n}}\n");
     let corosync_conf =
         format!("totem {{\ncrypto_cipher: aes256\n}}\nnodelist {{\n{}}}\n", [1, 2, 3].map(node).concat());
     let (code, output, files) =

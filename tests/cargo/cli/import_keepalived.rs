@@ -1,7 +1,6 @@
-//! Tests that `hearth import keepalived` reads files and runs scripts by keepalived's rules.
+//! Tests that `hearth import keepalived` reads files and commands by keepalived's rules.
 
 use super::import::{read_output, run_import};
-use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 /// The directory in which a pair was imported, and the report.
@@ -18,11 +17,6 @@ impl Imported {
             let path = directory.path().join(name);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(&path, text.replace(";;", "\n").replace("DIR", directory.path().to_str().unwrap())).unwrap();
-            // Another test may have forked while the file was open for writing, and it could not be executed then.
-            if text.starts_with("#!") {
-                let installed = Command::new("install").arg(&path).arg(path.with_extension("")).status().unwrap();
-                assert!(installed.success());
-            }
         }
         let (code, report) = run_import(directory.path(), &[], &["keepalived", "one=k.conf", "two=k.conf"]);
         assert_eq!(code, Some(0), "{report}");
@@ -38,12 +32,10 @@ impl Imported {
         }
     }
 
-    /// Runs a generated script as on `node`, and returns its exit code and output.
-    fn run(&self, script: &str, node: &str, args: &[&str]) -> (i32, String) {
-        let mut command = Command::new(self.directory.path().join("new/keepalived").join(script));
-        command.env("PATH", format!("{}:/usr/bin:/bin", self.directory.path().display()));
-        let output = command.args(args).env("HA_CURHOST", node).env("HOME", "/nowhere").output().unwrap();
-        (output.status.code().unwrap(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    /// Returns the `script` lines of ha.cf without their directive, and with `DIR` in place of the directory.
+    fn script_lines(&self) -> Vec<String> {
+        let ha_cf = read_output(self.directory.path(), "ha.cf").replace(self.directory.path().to_str().unwrap(), "DIR");
+        ha_cf.lines().filter_map(|line| line.strip_prefix("script ")).map(String::from).collect()
     }
 }
 
@@ -83,13 +75,13 @@ fn priorities_weights_and_interfaces_may_differ_between_nodes() {
                  @one unicast_peer { 198.51.100.2/24 };;@two unicast_peer { 198.51.100.1/24 }";
     let conf = "global_defs { vrrp_startup_delay 20 };;vrrp_script weak {;;script /bin/sh;;weight 2;;};;".to_owned();
     let imported = Imported::new(&(conf + &instance(1, lines)), &[]);
-    let line = "192.0.2.1/32/eth0 priority::one=255::two=100 nopreempt::two prefers::/etc/ha.d/keepalived/check-1 weight::two=2";
+    let line = "192.0.2.1/32/eth0 priority::one=255::two=100 nopreempt::two prefers::script:weak weight::two=2";
     imported.assert_contains("haresources", &[line]);
     imported.assert_contains(
         "ha.cf",
         &["interface eth0 two=enp1s0", "ucast eth0 198.51.100.2 ", "initdead 23", "garp_refresh 5", "fall 4 prefers::"],
     );
-    assert_eq!(imported.run("check-1", "one", &[]), (0, String::new()), "priority 255 does not run the script");
+    assert_eq!(imported.script_lines(), ["weak node=two /bin/sh"], "priority 255 does not run the script");
 }
 
 #[test]
@@ -100,39 +92,83 @@ fn virtual_macs_with_one_router_id_get_different_names() {
         .assert_contains("haresources", &["::vrrp.1::eth0::00:00:5e:00:01:01", "::vrrp6.1::eth0::00:00:5e:00:02:01"]);
 }
 
-/// Harm: a check finds the shell that runs it, or a shell changes its arguments, and a dead service keeps the address.
+/// Harm: a check gets other arguments or more privileges than under keepalived.
 #[test]
-fn a_check_replaces_the_generated_script_and_gets_its_arguments_unchanged() {
-    let probe = "#!/bin/sh\nprintf '[%s]' \"$@\" \"$PPID\" \"$IDS\" \"$HOME\"; exit 3";
-    // These replacements let the test run without root, and without particular accounts.
-    let getent = "#!/bin/sh\n[ $3 = www ] && echo www:x:73: || echo $3:x:71:72:A shop:/srv/$3:/bin/sh";
-    let setpriv = "#!/bin/sh\nexport IDS=\"$1 $2 $3 $4 $5 $6\"; shift 6; exec \"$@\"";
-    let conf = with_check("script_user shop www", "script \"DIR/probe a&b $x 'c d' >e\" dropped");
-    let imported = Imported::new(&conf, &[("probe.in", probe), ("getent.in", getent), ("setpriv.in", setpriv)]);
-
-    let expected = format!("[a&b][$x][c d][>e][{}][--reuid 71 --regid 73 --groups 73][/srv/shop]", std::process::id());
-    assert_eq!(imported.run("check-1", "one", &[]), (3, expected));
-}
-
-/// Harm: whoever can edit a script that keepalived had disabled becomes root.
-#[test]
-fn script_security_skips_a_script_that_others_can_change() {
-    let conf = |script: &str| with_check("script_user root;;enable_script_security", &format!("script {script}"));
-    assert_eq!(Imported::new(&conf("false"), &[]).run("check-1", "one", &[]), (1, String::new()));
-
-    let imported = Imported::new(&conf("DIR/bin/probe"), &[("bin/probe.in", "#!/bin/sh\nexit 3")]);
-    std::fs::set_permissions(imported.directory.path().join("bin"), std::fs::Permissions::from_mode(0o777)).unwrap();
-    let (code, output) = imported.run("check-1", "one", &[]);
-    assert!(code == 0 && output.contains("users other than root"), "{code}: {output}");
+fn a_check_keeps_its_name_its_user_and_its_arguments() {
+    let conf =
+        with_check("script_user shop www;;enable_script_security", r#"script "/bin/sh a&b $STATE 'c #d' >e" dropped"#);
+    let lines = Imported::new(&conf, &[]).script_lines();
+    assert_eq!(lines, ["shop user=shop:www secure=yes /bin/sh 'a&b' '$STATE' 'c #d' '>e'"]);
 }
 
 #[test]
-fn notify_scripts_get_keepaliveds_arguments_and_are_not_repeated() {
-    let conf = instance(1, "notify_master \"DIR/tell up\" root;;notify DIR/tell root")
-        + "vrrp_sync_group all {;;group { v1 };;notify DIR/tell root;;}";
-    let imported = Imported::new(&conf, &[("tell.in", "#!/bin/sh\necho \"$*\"; exit 1")]);
-    let calls = "up\nINSTANCE v1 MASTER 98\nGROUP all MASTER 0\n".to_owned();
-    assert_eq!(imported.run("notify-1", "two", &["INSTANCE", "all", "MASTER", "98"]), (0, calls));
+fn notify_scripts_get_keepaliveds_arguments() {
+    let conf = instance(1, "notify_master \"/bin/echo up\" root;;@two notify /bin/echo")
+        + "vrrp_sync_group all {;;group { v1 };;@two notify /bin/true;;}";
+    let imported = Imported::new(&conf, &[]);
+    imported.assert_contains("haresources", &["notify::script:all"]);
+    let expected = [
+        "all state=MASTER user=root /bin/echo up",
+        "all node=two /bin/echo INSTANCE v1 $STATE $PRIORITY",
+        "all node=two /bin/true GROUP all $STATE 0",
+    ];
+    assert_eq!(imported.script_lines(), expected);
+}
+
+fn virtual_server(real_servers: &str) -> String {
+    format!("virtual_server 192.0.2.1 3306 {{;;delay_loop 2;;lb_kind DR;;{real_servers};;}};;")
+}
+
+/// Harm: both nodes forward their writes to the first database, or the address stays with a dead one.
+#[test]
+fn a_virtual_server_that_only_tests_its_own_node_becomes_a_check() {
+    let real = "@one real_server 192.0.2.11 3306 {;;@two real_server 192.0.2.12 3306 {;;notify_down DIR/resign;;TCP_CHECK { };;}";
+    let conf = instance(1, "@one priority 110") + &virtual_server(real);
+    let imported = Imported::new(&conf, &[("resign", "pkill keepalived")]);
+    imported.assert_contains("haresources", &["needs::127.0.0.1:3306"]);
+    imported.assert_contains("ha.cf", &["auto_failback off", "fall 2 needs::127.0.0.1:3306"]);
+    assert!(imported.report.contains("Verdict: changed behaviour (local-real-server)"), "{}", imported.report);
+    assert!(!read_output(imported.directory.path(), "haresources").contains("ldirectord"));
+
+    let harmless = Imported::new(&conf, &[("resign", "logger the database is down")]);
+    let haresources = read_output(harmless.directory.path(), "haresources");
+    assert!(!haresources.contains("needs::") && !haresources.contains("ldirectord"), "{haresources}");
+}
+
+/// Harm: every real server is judged by the check of the first one.
+#[test]
+fn each_real_server_keeps_its_own_misc_check() {
+    let real = |number: u8| {
+        format!(
+            "real_server 192.0.2.{number} 3306 {{;;MISC_CHECK {{;;misc_path \"/bin/sh -c 'exit {number}'\";;user root;;}};;}};;"
+        )
+    };
+    let imported = Imported::new(&(instance(1, "") + &virtual_server(&(real(11) + &real(12)))), &[]);
+    let script = "keepalived/misc-192_0_2_1-3306";
+    imported.assert_contains("lvs-v1.cf", &[&format!("checktype=external checkcommand=\"/etc/ha.d/{script}\"")]);
+    assert!(imported.report.contains("Verdict: same"), "{}", imported.report);
+
+    for number in [11, 12] {
+        let mut check = Command::new("sh");
+        check.arg(imported.directory.path().join("new").join(script));
+        let status = check.args(["192.0.2.1", "3306", &format!("192.0.2.{number}"), "3306"]).status().unwrap();
+        assert_eq!(status.code(), Some(number));
+    }
+}
+
+#[test]
+fn keywords_that_keepalived_ignores_are_no_change() {
+    let conf = "global_defs {;;vrrp_no_such_option 1;;use_symlink_paths;;};;".to_owned()
+        + &instance(1, "smtp_alter;;vrrp_strict;;notify_down /bin/true");
+    let report = Imported::new(&conf, &[]).report;
+    assert!(report.contains("Verdict: same") && report.contains("smtp_alter"), "{report}");
+}
+
+/// Harm: a router pair loses its gateway on one of its networks.
+#[test]
+fn a_link_local_address_is_kept_on_each_of_its_interfaces() {
+    let conf = instance(1, "").replace("192.0.2.1", ";;fe80::1/64 dev eth0;;fe80::1/64 dev eth1;;");
+    Imported::new(&conf, &[]).assert_contains("haresources", &["fe80::1/64/eth0", "fe80::1/64/eth1"]);
 }
 
 /// Harm: a script stops keepalived to give up the address, but the address stays because hearthd is serving it.

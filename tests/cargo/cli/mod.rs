@@ -29,6 +29,7 @@ mod drbd;
 mod drill;
 mod golden;
 mod import;
+mod import_check;
 mod import_keepalived;
 mod interface;
 mod remote;

@@ -3,7 +3,7 @@
 
 use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed, ms};
 use hearth_control::{AttributeScope, AttributeView, Status};
-use hearth_lab::{ConfigFiles, now, wait_until};
+use hearth_lab::{ConfigFiles, Net, now, wait_until};
 use std::time::Duration;
 
 const FAST_CHECK_CONFIG: &str = "monitor 100ms needs\nfall 2\nrise 2\n";
@@ -70,6 +70,39 @@ fn the_address_follows_a_required_check() {
     });
     testbed.wait_until_served_by("a", set_flag(&testbed, "a", "sick", false));
     assert_eq!(testbed.sample(started_at, now()).ownership.overlap, 0);
+}
+
+/// Harm: an imported check or notify script is not run, or an edit of its line has no effect.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn named_scripts_act_as_checks_and_hooks_and_can_be_reloaded() {
+    let scripts = "script health test ! -e /mnt/ha.d/sick\nscript tell /mnt/ha.d/resource.d/hook $STATE $PRIORITY\n";
+    let line = "10.77.0.50/24/eth0 needs::script:health notify::script:tell";
+    let testbed = new_pair(line, &format!("{FAST_CHECK_CONFIG}{scripts}")).start_all();
+    await_calls(&testbed, "a", "BACKUP MASTER");
+
+    testbed.wait_until_served_by("b", set_flag(&testbed, "a", "sick", true));
+    await_summary(&testbed, "b", "a fails the check needs::script:health");
+    await_calls(&testbed, "a", "BACKUP MASTER FAULT");
+
+    run_shell(&testbed, "a", "sed -i 's/test ! -e/test -e/' /mnt/ha.d/ha.cf");
+    testbed.run_command("a", &["reload"]);
+    await_calls(&testbed, "a", "BACKUP MASTER FAULT BACKUP");
+}
+
+/// Harm: a script for `FAULT` runs a second time, and stops a database that has just been repaired.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_reconnected_owner_ends_its_fault_only_once() {
+    let testbed = new_pair("10.77.0.50/24/eth0 notify::/mnt/ha.d/resource.d/hook", "").start_all();
+    await_calls(&testbed, "a", "BACKUP MASTER");
+    testbed.wait_until_served_by("b", testbed.cluster.lab.pull_cables("a", &Net::ALL).unwrap());
+    await_calls(&testbed, "a", "BACKUP MASTER FAULT");
+
+    testbed.cluster.lab.reconnect_cables("a", &Net::ALL).unwrap();
+    await_summary(&testbed, "b", "every node is online");
+    testbed.wait_for_status("b", "a could take over", |status| status.health == "ok");
+    await_calls(&testbed, "a", "BACKUP MASTER FAULT BACKUP");
 }
 
 /// Harm: an upgrade of the daemon moves the address, because its checks have no result yet.

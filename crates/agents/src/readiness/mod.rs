@@ -57,6 +57,7 @@ impl ReadinessContext<'_> {
                 Ok(HealthCheck::Command { program, .. }) => {
                     self.test_program(program).map(|()| "its program is installed")
                 }
+                Ok(HealthCheck::Script(name)) => self.test_named_script(name).map(|()| "its program is installed"),
                 Ok(HealthCheck::Carrier(name)) => self.test_interface(name).map(|()| "its interface exists"),
                 _ => Err(ReadinessError::NotTested("it needs the running service".into())),
             },
@@ -65,6 +66,14 @@ impl ReadinessContext<'_> {
                 self.test_gateway(spec).await.map(|()| verified)
             }
         }
+    }
+
+    /// Tests that the programs of a script in ha.cf are installed.
+    ///
+    /// # Errors
+    /// The test has failed, or cannot tell.
+    pub fn test_named_script(&self, name: &str) -> Readiness {
+        self.scripts.named.lines(name).try_for_each(|line| self.test_program(&line.program))
     }
 
     /// Runs a service's own test, such as `ready::nginx::-t`.

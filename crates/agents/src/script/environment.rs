@@ -1,6 +1,7 @@
 //! The search paths of scripts, and the environment that scripts receive.
 
 use super::{CallingConvention, ScriptFile};
+use crate::named_script::NamedScripts;
 use crate::process::ProcessTracker;
 use crate::process::cgroup::Cgroup;
 use hearth_types::{NodeName, OpAction, OpTimeouts, ResourceId};
@@ -38,6 +39,8 @@ pub struct Scripts {
     /// Additional variables by their full names, which override the defaults: `env` of ha.cf as HA_NAME,
     /// HA_LOGFACILITY, HA_LOGFILE and so on.
     pub env: BTreeMap<String, String>,
+    /// The commands that checks and hooks refer to as `script:NAME`.
+    pub named: Arc<NamedScripts>,
     /// The timeouts that apply if none is configured.
     pub default_timeouts: OpTimeouts,
     /// The operations whose timeout is configured, and is therefore obeyed even if it equals the default.
@@ -65,6 +68,7 @@ impl Scripts {
             systemd_dir,
             tools: None,
             env,
+            named: Arc::default(),
             default_timeouts: OpTimeouts::default(),
             configured_timeouts: Arc::default(),
         }

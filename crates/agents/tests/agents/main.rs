@@ -14,6 +14,7 @@ mod disks;
 mod fence;
 mod filesystem;
 mod mount_guards;
+mod named_scripts;
 mod ocf;
 mod queue;
 mod readiness;

@@ -13,7 +13,7 @@ pub(super) fn describe_fencing_differences(config: &Config) -> Vec<Diagnostic> {
         return Vec::new();
     }
 
-    let turn = |user, target| fencing.head_start(user, target, Duration::ZERO) + cluster.timing.deadtime;
+    let turn = |user, target| fencing.head_start((user, target), Duration::ZERO, None) + cluster.timing.deadtime;
     let longest_turn = format_duration(turn(first, second).max(turn(second, first)));
     let notes = [
         (
@@ -22,7 +22,7 @@ pub(super) fn describe_fencing_differences(config: &Config) -> Vec<Diagnostic> {
                 "the nodes take turns to fence, so that one survives a split; a failover can begin up to {longest_turn} \
                  later than under Heartbeat"
             ),
-            "if the device always responds sooner, set `timeout fence` to that time",
+            "Hearth shortens the turn for a device that responds quickly; `pcmk_delay_base` sets it",
         ),
         (
             "wait-for-all",

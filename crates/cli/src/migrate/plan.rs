@@ -174,6 +174,11 @@ pub(super) fn make_plan(
          will start at boot.\n  No resource is stopped or started. Failover is unavailable for a few seconds.",
         nodes.names()
     );
+    if from != OldManager::Keepalived {
+        text.push_str(
+            "  The packages of the agents will be marked as manually installed, so that they outlast its removal.\n",
+        );
+    }
     if from == OldManager::Heartbeat {
         text.push_str(&describe_script_changes(nodes, inspection, &mut changes)?);
         text.push_str(if changes.is_empty() { "Verdict: same behaviour\n" } else { "Verdict: changed behaviour\n" });

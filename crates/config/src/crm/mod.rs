@@ -400,6 +400,9 @@ impl DeviceReader<'_> {
                 self.report.push(warning("no-effect", token.range.clone(), title).help("remove the property"));
             }
             ("stonith-action", OptionSupport::Obeyed { .. }) => self.keep_fenced_nodes_off(token),
+            ("priority-fencing-delay", OptionSupport::Obeyed { .. }) => {
+                self.file.cluster.fencing.turn = duration::longest_delay(value)
+            }
             ("stonith-timeout", _) => self.read_fence_timeout(token, &value.to_ascii_lowercase()),
             _ => self.report_if_no_resources(OptionContext::Property, token),
         }

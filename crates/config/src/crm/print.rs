@@ -25,6 +25,7 @@ pub fn to_crm(config: &Config) -> String {
     let Config {
         cluster: _,
         keys: _,
+        scripts: _,
         model: _,
         source: _,
         mounts: _,

@@ -17,7 +17,9 @@ use crate::lex::{Word, line_and_column, lines, strip_comment, words};
 use crate::name::{check_node_name, separator_error, trim_punctuation};
 use crate::report::{Report, error, note, warning};
 use crate::secret::without_value;
-use crate::{Alerts, ClusterConfig, Environment, Fencing, Logging, Permits, Sources, Timing, quotes, tuning};
+use crate::{
+    Alerts, ClusterConfig, Environment, Fencing, Logging, Permits, Sources, Timing, named_scripts, quotes, tuning,
+};
 pub(crate) use alert::MAX_ALERT_RECEIVERS;
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
@@ -81,6 +83,8 @@ pub(crate) struct HaCf {
     pub(crate) has_stonith_timeout: bool,
     /// The fence devices, in file order.
     pub(crate) fence_devices: Vec<ParsedDevice>,
+    /// The `script` lines, in file order.
+    pub(crate) scripts: Vec<named_scripts::ScriptLine>,
     port: u16,
     baud: u32,
 }
@@ -175,6 +179,11 @@ pub(crate) fn parse(sources: &Sources, environment: &dyn Environment, report: &m
             reader.parse_stonith_host(&name, &quotes::split_quoted_words(line, start)[1..], line, start);
             continue;
         }
+        if name.text == "script" {
+            let values = &quotes::split_quoted_words(line, start)[1..];
+            reader.file.scripts.extend(named_scripts::parse_line(&name, values, reader.report));
+            continue;
+        }
         if reader.rejects_quotes(&name, &line_words[1..]) {
             continue;
         }
@@ -265,6 +274,7 @@ fn default_settings(local: NodeName) -> HaCf {
         has_fence_timeout: false,
         has_stonith_timeout: false,
         fence_devices: Vec::new(),
+        scripts: Vec::new(),
         port: 694,
         baud: 19200,
     }

@@ -424,6 +424,15 @@ fn apply_pcmk_option(
     let key = |action: &str| action.to_owned();
     let (problem, help) = match (name, name.rsplit_once('_')) {
         ("host_check", _) => return Some(()),
+        ("delay_base" | "delay_max", _) => {
+            let delay = duration::longest_delay(value);
+            if delay.is_none() && !value.trim_end_matches('s').ends_with('0') {
+                let title = format!("`{option}` has no effect, because it is not a duration");
+                report.push(note("no-effect", span, title).help("write 10s"));
+            }
+            settings.delay = settings.delay.max(delay);
+            return Some(());
+        }
         ("host_argument", _) if !value.is_empty() => {
             settings.host_argument = Some(value.to_owned());
             return Some(());
@@ -518,7 +527,7 @@ mod tests {
             Some("status")
         );
         assert_eq!(apply("host_argument", "uuid").unwrap().host_argument.as_deref(), Some("uuid"));
-        for option in [("host_check", "static-list"), ("delay_max", "5"), ("off_action", "off")] {
+        for option in [("host_check", "static-list"), ("delay_max", "0"), ("off_action", "off")] {
             assert!(apply(option.0, option.1).unwrap().is_default(), "{option:?}");
         }
         for invalid in [

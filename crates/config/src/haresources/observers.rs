@@ -10,6 +10,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use hearth_model::graph::{NodeCheck, NodeChecks, Priorities};
+use hearth_types::named_script::is_script_name;
 use hearth_types::resource::check::{CHECK_KEYWORD, CheckSchedule, HealthCheck};
 use hearth_types::{AgentClass, GroupId, OnStopFail, ResourceKind, ResourceSpec};
 
@@ -80,12 +81,14 @@ impl ResourceReader<'_> {
 
     fn add_hook(&mut self, group: &GroupId, word: &Word<'_>) {
         let mut parts = word.text.split("::").skip(1).map(str::to_string);
-        let Some(program) = parts.next().filter(|program| program.starts_with('/')) else {
-            let diagnostic = error("bad-notify", word.span.clone(), "`notify::` needs the full path of a program");
-            return self.report.push(diagnostic.help("write: notify::/etc/ha.d/on-change"));
-        };
-        self.warn_about_missing_program(word, &program);
+        let program = parts.next().unwrap_or_default();
         let hook = Hook { program, args: parts.collect(), timeout: self.defaults.timeouts.start };
+        if hook.program.starts_with('/') {
+            self.warn_about_missing_program(word, &hook.program);
+        } else if !hook.script_name().is_some_and(is_script_name) || !hook.args.is_empty() {
+            let diagnostic = error("bad-notify", word.span.clone(), "`notify::` needs the full path of a program");
+            return self.report.push(diagnostic.help("write notify::/etc/ha.d/on-change, or notify::script:NAME"));
+        }
         self.observers.hooks.entry(group.clone()).or_default().push(hook);
     }
 

@@ -64,6 +64,11 @@ impl Secrets {
                     for words in lines(text).map(|(start, line)| quotes::split_quoted_words(line, start)) {
                         words.iter().for_each(|word| self.add_line(word.text));
                         self.add_spans(text, webhook_paths(&words));
+                        if let [first, .., last] = &words[..]
+                            && first.text.eq_ignore_ascii_case("script")
+                        {
+                            self.add_command(&text[first.span.end..last.span.end]);
+                        }
                         suspects.extend(find_unknown_directive(&words).map(|span| remove_quotes(&text[span])));
                     }
                 }

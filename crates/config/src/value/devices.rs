@@ -10,19 +10,29 @@ use serde::{Deserialize, Serialize};
 /// Timeouts of a fence device by action: `off`, `reboot`, `on`, `status` or `monitor`.
 pub type ActionTimeouts = BTreeMap<String, Duration>;
 
+/// The time within which a device is assumed to cut the power if nothing else is known about it.
+const DEFAULT_FENCE_TIME: Duration = Duration::from_secs(20);
+const FENCING_TASKS: [FenceTask; 2] = [FenceTask::Off, FenceTask::Reboot];
+
 /// The fence devices (STONITH) and their timeouts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fencing {
     /// The devices in file order, which is also the order in which they are tried.
     pub devices: Vec<FenceDevice>,
-    /// The time that one command to one device is expected to take (`timeout fence`, 20 s by default). It is also the
-    /// limit, unless `agent_timeout` allows more.
+    /// The limit for one command to one device (`timeout fence` or `stonith-timeout`, 20 s by default), unless `agent_timeout`
+    /// allows more.
     pub timeout: Duration,
+    /// The turn of each device if the files set one: their longest fencing delay, or else `timeout fence`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub turn: Option<Duration>,
+    /// True if the nodes of a pair derive the turn from the responses of the devices. Recordings of earlier releases lack this field.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub measures_turn: bool,
     /// The limit for a fence program if the files set no timeout (60 s). It is `None` if they set or imply one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent_timeout: Option<Duration>,
-    /// The timeouts that the programs' metadata recommend, by device name. They apply only together with
-    /// `agent_timeout`. Parsing leaves this empty, because a restarted daemon has no time to wait for the programs.
+    /// The timeouts that the programs' metadata recommend, by device name. They raise the limit only together
+    /// with `agent_timeout`. Parsing leaves this empty, because a restarted daemon has no time to wait for the programs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[serde(rename = "advised")]
     pub recommended_timeouts: BTreeMap<String, ActionTimeouts>,
@@ -43,7 +53,9 @@ impl Default for Fencing {
     fn default() -> Self {
         Fencing {
             devices: Vec::new(),
-            timeout: Duration::from_secs(20),
+            timeout: DEFAULT_FENCE_TIME,
+            turn: None,
+            measures_turn: false,
             agent_timeout: None,
             recommended_timeouts: BTreeMap::new(),
             topology: BTreeMap::new(),
@@ -59,19 +71,26 @@ impl Fencing {
         let Fencing {
             devices,
             timeout,
+            turn,
+            measures_turn: _,
             agent_timeout,
             recommended_timeouts: _,
             topology,
             starts_alone: _,
             covers_only_peer: _,
         } = self;
-        (devices, timeout, agent_timeout, topology)
-            == (&other.devices, &other.timeout, &other.agent_timeout, &other.topology)
+        (devices, timeout, turn, agent_timeout, topology)
+            == (&other.devices, &other.timeout, &other.turn, &other.agent_timeout, &other.topology)
     }
 
     /// Returns true if any device is configured. No weaker permit is used then (R-PAIR-1).
     pub fn is_configured(&self) -> bool {
         !self.devices.is_empty()
+    }
+
+    /// Returns true if `recommended_timeouts` can affect a timeout or a turn.
+    pub fn uses_recommendations(&self) -> bool {
+        self.agent_timeout.is_some() || (self.turn.is_none() && self.timeout > DEFAULT_FENCE_TIME)
     }
 
     /// Returns the shared disk that is used for poison pills (`stonith disk`), if any.
@@ -99,60 +118,61 @@ impl Fencing {
         levels
     }
 
-    /// Returns the timeout for running `task` on `device`.
+    /// Returns the timeout for running `task` on `device`: its own `pcmk_` timeout, or else the longest of `timeout`,
+    /// `agent_timeout` and the one that its metadata recommend.
     pub fn timeout_for(&self, device: &FenceDevice, task: FenceTask) -> Duration {
-        self.effective_timeout(device, task, self.agent_timeout)
-    }
-
-    /// Returns the device's own `pcmk_` timeout, or else the longest of `timeout`, `at_least` and the one that its
-    /// metadata recommend.
-    fn effective_timeout(&self, device: &FenceDevice, task: FenceTask, at_least: Option<Duration>) -> Duration {
-        let default = || {
-            if device.kind == FenceKind::Disk || self.agent_timeout.is_none() {
-                return self.timeout;
+        let default = || match self.agent_timeout.filter(|_| device.kind != FenceKind::Disk) {
+            Some(at_least) => {
+                self.timeout.max(at_least).max(self.recommended_timeout(device, task).unwrap_or_default())
             }
-            let advised = self.recommended_timeouts.get(&device.name).and_then(|advised| timeout_of(advised, task));
-            self.timeout.max(advised.max(at_least).unwrap_or_default())
+            None => self.timeout,
         };
         timeout_of(&device.settings.timeouts, task).unwrap_or_else(default)
+    }
+
+    fn recommended_timeout(&self, device: &FenceDevice, task: FenceTask) -> Option<Duration> {
+        timeout_of(self.recommended_timeouts.get(&device.name)?, task)
     }
 
     /// Returns the worst-case time for `user` to fence `target`, trying every device in sequence. `pill_time` is how
     /// long a poison pill may take to prove that the target is down.
     pub fn worst_case_time(&self, user: &NodeName, target: &NodeName, pill_time: Duration) -> Duration {
-        self.total_time(user, target, pill_time, self.agent_timeout)
+        self.total_time((user, target), pill_time, |_| Duration::MAX)
     }
 
-    /// Returns the length of the fencing time slot in which `user` may fence first while `target` holds back
-    /// (R-PAIR-2).
+    /// Returns the length of the fencing time slot in which `user` may fence first while `target` holds back (R-PAIR-2).
     ///
-    /// Unlike [`Fencing::worst_case_time`], this ignores `agent_timeout`. Every failover from a dead owner waits this
-    /// long, and a device cuts the power well before a slow reboot is confirmed.
-    pub fn head_start(&self, user: &NodeName, target: &NodeName, pill_time: Duration) -> Duration {
-        self.total_time(user, target, pill_time, None)
+    /// A device usually cuts the power long before its timeout. `measured` is the time that the nodes have derived from the responses
+    /// of the devices. It can only shorten the slot, so the result without it is an upper bound.
+    pub fn head_start(
+        &self,
+        (user, target): (&NodeName, &NodeName),
+        pill_time: Duration,
+        measured: Option<Duration>,
+    ) -> Duration {
+        self.total_time((user, target), pill_time, |device| {
+            let recommended = FENCING_TASKS.into_iter().filter_map(|task| self.recommended_timeout(device, task)).max();
+            let measured = measured.filter(|time| *time < DEFAULT_FENCE_TIME && device.kind != FenceKind::Disk);
+            let known = self.turn.or(recommended.filter(|time| *time > DEFAULT_FENCE_TIME)).or(measured);
+            known.unwrap_or(DEFAULT_FENCE_TIME)
+        })
     }
 
+    /// Adds up the times that `expected` returns for the devices, each limited to the device's timeout.
     fn total_time(
         &self,
-        user: &NodeName,
-        target: &NodeName,
+        (user, target): (&NodeName, &NodeName),
         pill_time: Duration,
-        at_least: Option<Duration>,
+        expected: impl Fn(&FenceDevice) -> Duration,
     ) -> Duration {
         let device_time = |position: usize| {
             let device = self.devices.get(position)?;
-            Some(match device.kind {
-                FenceKind::Disk => self.timeout.max(pill_time),
-                _ => self.effective_timeout(device, FenceTask::Off, at_least).max(self.effective_timeout(
-                    device,
-                    FenceTask::Reboot,
-                    at_least,
-                )),
-            })
+            let time =
+                FENCING_TASKS.into_iter().map(|task| self.timeout_for(device, task)).max()?.min(expected(device));
+            Some(if device.kind == FenceKind::Disk { time.max(pill_time) } else { time })
         };
-
-        let timeouts = self.levels(user, target).into_iter().flatten().filter_map(device_time);
-        timeouts.fold(Duration::ZERO, Duration::saturating_add)
+        let times = self.levels(user, target).into_iter().flatten().filter_map(device_time);
+        times.fold(Duration::ZERO, Duration::saturating_add)
     }
 }
 
@@ -230,6 +250,9 @@ pub struct FenceSettings {
     pub timeouts: ActionTimeouts,
     /// The number of attempts for each action within its timeout (`pcmk_reboot_retries`). The default is one.
     pub tries: BTreeMap<String, u32>,
+    /// The longer of `pcmk_delay_base` and `pcmk_delay_max`, unless it is zero.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delay: Option<Duration>,
     /// The targets that no host list names. The device must confirm that it controls one before it fences it.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unlisted: BTreeSet<NodeName>,

@@ -47,6 +47,7 @@ impl From<Config> for RecordedConfig {
             addressing,
             configured_timeouts: _,
             readiness_tests: _,
+            scripts: _,
             keys: _,
         } = config;
         let CompiledModel { rules, graph, failure_policy } = model;
@@ -91,6 +92,7 @@ impl From<RecordedConfig> for Config {
             addressing,
             configured_timeouts: Default::default(),
             readiness_tests: Default::default(),
+            scripts: Default::default(),
             keys: Keys::default(),
         }
     }

@@ -113,7 +113,7 @@ fn fence_device_gets_the_configured_timeout_or_a_sufficient_default() {
         cluster.fencing.recommended_timeouts.extend(advised.map(|timeouts| ("fence_bmc".to_owned(), timeouts)));
         let fencing = &cluster.fencing;
         let limit = fencing.timeout_for(&fencing.devices[0], hearth_types::FenceTask::Reboot);
-        let head_start = fencing.head_start(&"alpha".into(), &"beta".into(), Duration::ZERO);
+        let head_start = fencing.head_start((&"alpha".into(), &"beta".into()), Duration::ZERO, None);
         [limit, head_start, hearth_config::fencing_delay(&cluster).0].map(|time| time.as_secs())
     };
 
@@ -124,6 +124,11 @@ fn fence_device_gets_the_configured_timeout_or_a_sufficient_default() {
     assert_eq!(times("pcmk_reboot_timeout=9", None, Some(160)), [9, 9, 18]);
     assert_eq!(times("\ntimeout fence 20", None, Some(160)), [20, 20, 40]);
     assert_eq!(times("", Some("property stonith-timeout=7s\n"), Some(160)), [7, 7, 14]);
+    assert_eq!(times("pcmk_reboot_timeout=480", Some("property stonith-timeout=300s\n"), None), [480, 20, 500]);
+    assert_eq!(times("", Some("property stonith-timeout=900s\n"), Some(160)), [900, 160, 1060]);
+    assert_eq!(times("\ntimeout fence 45", None, None), [45, 45, 90]);
+    assert_eq!(times("pcmk_delay_base=alpha:0;beta:8s pcmk_delay_max=5", None, Some(160)), [160, 8, 168]);
+    assert_eq!(times("pcmk_delay_max=5", Some("property priority-fencing-delay=30\n"), None), [60, 30, 90]);
     assert_eq!(times("\nmax_outage 50s", None, Some(160)), [20, 20, 40]);
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 mod human_input;
 mod mistakes;
+mod named_scripts;
 
 struct FakeEnvironment;
 

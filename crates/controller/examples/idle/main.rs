@@ -264,6 +264,7 @@ fn config(local: usize, count: usize) -> Config {
     let bcast = |interface: &str| HeartbeatPath::Bcast { interface: interface.into(), port: 694 };
     let ms = Duration::from_millis;
     Config {
+        scripts: Vec::new(),
         cluster: ClusterConfig {
             name: "bench".into(),
             local: node_name(local),

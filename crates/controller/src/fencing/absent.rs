@@ -1,8 +1,9 @@
-//! Queries the power status of nodes that have not been seen since startup.
+//! Queries the power status of nodes that have not been seen since startup, and of the lost peer of a pair.
 //!
 //! A node that is off is not booting, so the cluster need not wait `initdead` for it (R-MEM-8). A response of "off"
 //! only ends the waiting period, and the node is then handled like any other lost node. With `wait_for_all no`, the
-//! response also lets a node of a pair fence its peer (R-PAIR-6).
+//! response also lets a node of a pair fence its peer (R-PAIR-6). A lost peer that is off cannot fence back, so it is
+//! fenced without waiting for a turn (R-PAIR-2).
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
@@ -19,6 +20,8 @@ use std::time::Duration;
 /// The interval after which a response of "off" is checked again. Somebody may switch the node on before a majority has
 /// formed.
 const REQUERY_INTERVAL: Duration = Duration::from_secs(5);
+/// The time before this node's turn in which no query begins, because many devices accept only one session at a time.
+const QUERY_MARGIN: Duration = Duration::from_secs(2);
 
 /// A power status query to the fence devices of one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -34,11 +37,12 @@ pub(super) struct StatusQuery {
     #[serde(default)]
     #[serde(rename = "answered_at")]
     last_response_at: Timestamp,
+    #[serde(default)]
+    issued_at: Timestamp,
 }
 
 impl Fencing {
-    /// Queries the first level of devices of each unseen node. All of them must report "off", because the node may have
-    /// two power supplies.
+    /// Queries the power status of each node that has not been seen since startup.
     pub(super) fn query_unseen_nodes(
         &mut self,
         cluster: &Cluster,
@@ -71,25 +75,52 @@ impl Fencing {
         due.sort_by_key(|(at, _)| *at);
 
         for (_, node) in due {
-            let level = cluster.fence_levels(node).into_iter().next().unwrap_or_default();
-            let devices: Vec<_> =
-                level.iter().filter_map(|index| Some((*index, cluster.fence_devices().get(*index)?))).collect();
-            if !devices.iter().all(|(index, device)| device.kind == FenceKind::Agent && self.is_device_free(*index)) {
-                continue;
-            }
-
-            let mut pending_commands = Vec::new();
-            for (index, device) in devices {
-                let (id, task) = (self.next_id(), FenceTask::Status);
-                let timeout = cluster.config().cluster.fencing.timeout_for(device, task);
-                let device = Box::new(device.clone());
-                out.push(Output::Fence { id, device, node: node.clone(), task, timeout, last_packet_at: None });
-                pending_commands.push((id, index));
-            }
-
-            let retry_at = (!pending_commands.is_empty()).then_some(now + REQUERY_INTERVAL);
-            self.status_queries.insert(node.clone(), StatusQuery { pending_commands, retry_at, last_response_at: now });
+            self.query_power_status(cluster, now, node, out);
         }
+    }
+
+    /// Queries the power status of a lost peer whose fence is waiting for this node's turn, and ends the wait if the peer is off.
+    pub(super) fn query_lost_peer(
+        &mut self,
+        cluster: &Cluster,
+        now: Timestamp,
+        node: &NodeName,
+        out: &mut Vec<Output>,
+    ) {
+        let Some((target, peer)) = self.fences.get_mut(node).zip(cluster.members().peer(node)) else { return };
+        // After a heartbeat, the peer may have the right to fence again.
+        let query = self.status_queries.get(node).filter(|query| query.issued_at > peer.last_received_at);
+        let finished = query.filter(|query| query.pending_commands.is_empty());
+        target.fence.set_target_off(finished.is_some_and(|query| query.retry_at.is_some()));
+
+        let is_due = query.is_none() || finished.is_some_and(|query| now >= query.last_response_at + REQUERY_INTERVAL);
+        if is_due && !peer.is_alive() && target.fence.wait_for_time_slot(now) > QUERY_MARGIN {
+            self.query_power_status(cluster, now, node, out);
+        }
+    }
+
+    /// Queries the first level of a node's devices, unless one of them is busy or is not a fence agent. All of them must report
+    /// "off", because the node may have two power supplies.
+    fn query_power_status(&mut self, cluster: &Cluster, now: Timestamp, node: &NodeName, out: &mut Vec<Output>) {
+        let level = cluster.fence_levels(node).into_iter().next().unwrap_or_default();
+        let devices: Vec<_> =
+            level.iter().filter_map(|index| Some((*index, cluster.fence_devices().get(*index)?))).collect();
+        if !devices.iter().all(|(index, device)| device.kind == FenceKind::Agent && self.is_device_free(*index)) {
+            return;
+        }
+
+        let mut pending_commands = Vec::new();
+        for (index, device) in devices {
+            let (id, task) = (self.next_id(), FenceTask::Status);
+            let timeout = cluster.config().cluster.fencing.timeout_for(device, task);
+            let device = Box::new(device.clone());
+            out.push(Output::Fence { id, device, node: node.clone(), task, timeout, last_packet_at: None });
+            pending_commands.push((id, index));
+        }
+
+        let retry_at = (!pending_commands.is_empty()).then_some(now + REQUERY_INTERVAL);
+        let query = StatusQuery { pending_commands, retry_at, last_response_at: now, issued_at: now };
+        self.status_queries.insert(node.clone(), query);
     }
 
     /// Returns true if this node has booted alone, and will continue as soon as the peer is reported off.
@@ -154,6 +185,9 @@ impl Fencing {
         query.retry_at = query.retry_at.filter(|_| is_off).map(|_| now + REQUERY_INTERVAL);
         query.last_response_at = now;
         let is_off = query.retry_at.is_some();
+        if cluster.members().peer(node).is_some_and(|peer| peer.liveness != Liveness::NeverSeen) {
+            return true;
+        }
 
         let is_reported_off = |cluster: &Cluster| cluster.members().peer(node).is_some_and(|peer| peer.is_reported_off);
         let was_reported_off = is_reported_off(cluster);

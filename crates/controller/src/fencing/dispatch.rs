@@ -7,10 +7,10 @@ use crate::fencing::Fencing;
 use crate::fencing::confirmation::{is_confirmation_uncontradicted, is_same_incarnation};
 use crate::fencing::results::{FenceAttempt, FenceCommand, device_name, warn_if_left_off};
 use crate::fencing::right::FencingRight;
+use crate::fencing::turns::end_of_skipped_turns;
 use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
-use hearth_fencer::{FenceTimeSlots, TimeSlotInputs};
 use hearth_types::{FenceTask, Index, NodeName, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -117,6 +117,7 @@ impl Fencing {
         if let (Some(until), Some(target)) = (limited.max(yields_until), self.fences.get_mut(node)) {
             target.fence.postpone_until(until);
         }
+        self.query_lost_peer(cluster, now, node, &mut fx.out);
 
         let Some(target) = self.fences.get(node) else { return };
         let Some(due) = target.fence.due_device(now) else { return };
@@ -161,73 +162,4 @@ impl Fencing {
         let timeout = cluster.config().cluster.fencing.timeout_for(&device, task);
         fx.out.push(Output::Fence { id, device: Box::new(device), node: node.clone(), task, timeout, last_packet_at });
     }
-}
-
-/// Returns the time slots in which this node may fence its peer. The slots of the two nodes alternate, so that they
-/// cannot switch each other off (R-PAIR-2). Returns `None` if the peer has no fence device for this node.
-pub(super) fn fencing_time_slots(
-    cluster: &Cluster,
-    lease: &Lease,
-    now: Timestamp,
-    peer: &NodeName,
-) -> Option<FenceTimeSlots> {
-    time_slot_inputs(cluster, lease, now, peer).map(FenceTimeSlots::new)
-}
-
-/// Returns the time at which both nodes have had one turn to fence, if the lost peer may fence outside the turns that this node
-/// computes (R-PAIR-2).
-fn end_of_skipped_turns(
-    cluster: &Cluster,
-    resources: &Resources,
-    lease: &Lease,
-    now: Timestamp,
-    peer: &NodeName,
-) -> Option<Timestamp> {
-    let inputs = time_slot_inputs(cluster, lease, now, peer).filter(|_| !cluster.members().is_alive(peer))?;
-    let (contact, heard_at) = (last_two_way_contact(cluster, peer)?, cluster.members().peer(peer)?.last_received_at);
-    let deadtime = cluster.longest_deadtime(peer);
-
-    let origin = if heard_at.since(contact) > deadtime && now.since(heard_at) >= cluster.config().cluster.timing.lease()
-    {
-        // The peer was back for a moment. If it has received a response, it counts its turns from then.
-        heard_at + deadtime
-    } else {
-        // A fence for a failure does not wait for a turn.
-        resources.executor().awaits_fence().then_some(inputs.origin)?
-    };
-    Some(origin + inputs.local_slot_length + inputs.peer_slot_length)
-}
-
-fn last_two_way_contact(cluster: &Cluster, peer: &NodeName) -> Option<Timestamp> {
-    let view = cluster.members().peer(peer)?;
-    Some(view.last_received_at.min(view.received_by_peer_at)).filter(|at| *at > Timestamp::ZERO)
-}
-
-fn time_slot_inputs(cluster: &Cluster, lease: &Lease, now: Timestamp, peer: &NodeName) -> Option<TimeSlotInputs> {
-    let (settings, local) = (&cluster.config().cluster, cluster.local());
-    let (timing, pill_delay) = (&settings.timing, lease.watchdog().pill_proof_delay(cluster));
-    let local_fence_time = settings.fencing.head_start(local, peer, pill_delay);
-    let peer_fence_time = match cluster.peer_may_have_own_fence_devices(peer) {
-        true => local_fence_time,
-        false => Some(settings.fencing.head_start(peer, local, pill_delay)).filter(|time| !time.is_zero())?,
-    };
-
-    // The slots count from the last two-way contact. Both nodes compute nearly the same time for it, however late they
-    // notice the loss.
-    let contact = last_two_way_contact(cluster, peer);
-    let (reached, total) = cluster.connectivity().ping_counts(now, timing.lease());
-    let weight = |node: &NodeName| cluster.cluster_state().map_or(0, |state| state.resources_active_on(node).count());
-    let (local_weight, peer_weight) = (weight(local), weight(peer));
-
-    // Both nodes use the longer deadtime. If each used its own, their time slots could overlap and they could switch
-    // each other off.
-    let deadtime = cluster.longest_deadtime(peer);
-    Some(TimeSlotInputs {
-        origin: contact.map_or(now, |at| at + deadtime),
-        local_slot_length: local_fence_time + deadtime,
-        peer_slot_length: peer_fence_time + deadtime,
-        has_first_slot: local_weight > peer_weight || (local_weight == peer_weight && local < peer),
-        is_connected: !cluster.connectivity().has_dark_address_interface() && (total == 0 || reached * 2 > total),
-        start_window: cluster.longest_lease(peer),
-    })
 }

@@ -12,12 +12,13 @@ pub(crate) mod losses;
 mod never_seen;
 mod results;
 pub(crate) mod right;
+pub(crate) mod turns;
 
 use crate::cluster::Cluster;
 use crate::fencing::checks::DeviceCheck;
-use crate::fencing::dispatch::fencing_time_slots;
 use crate::fencing::results::{FenceAttempt, FenceCommand};
 use crate::fencing::right::FencingRight;
+use crate::fencing::turns::fencing_time_slots;
 use crate::lease::Lease;
 use crate::requests::Requests;
 use hearth_config::FenceDevice;
@@ -99,10 +100,13 @@ pub(crate) struct Fencing {
     #[serde(default)]
     #[serde(rename = "registering")]
     disk_keys: disk_keys::KeyRegistration,
-    /// The power status queries for nodes that have not been seen since startup.
+    /// The newest power status query for each node.
     #[serde(default)]
     #[serde(rename = "absent")]
     status_queries: BTreeMap<NodeName, absent::StatusQuery>,
+    /// The longest time that the responses of the current devices suggest for a fence, in whole seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    measured_seconds: Option<u64>,
 }
 
 /// Getters for the other modules of the controller.
@@ -142,6 +146,7 @@ impl Fencing {
         };
         self.fences.retain(|_, target| target.fence.renumber_devices(new_index));
         self.device_checks.clear();
+        self.measured_seconds = None;
         self.clear_status_queries(cluster);
         self.device_tests.clear();
         self.disk_keys = disk_keys::KeyRegistration::default();

@@ -178,10 +178,11 @@ impl Fencing {
         result: Result<String, String>,
         duration: Duration,
     ) {
-        if self.handle_registration_result(cluster, fx, now, id, &result)
-            || self.handle_check_result(cluster, fx, now, id, &result)
-        {
+        if self.handle_registration_result(cluster, fx, now, id, &result) {
             return;
+        }
+        if self.handle_check_result(cluster, fx, now, id, &result) {
+            return result.iter().for_each(|_| self.record_response_time(FenceTask::Check, duration));
         }
 
         let mut found = None;
@@ -196,6 +197,9 @@ impl Fencing {
 
         let (severity, name, text) = self.describe_result(cluster, &node, &command, ended, &result);
         let (task, failed) = (command.task, severity == Severity::Error);
+        if !failed {
+            self.record_response_time(task, duration);
+        }
         if severity == Severity::Info {
             fx.events.note(now, severity, name, &node, text);
         } else {

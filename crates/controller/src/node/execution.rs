@@ -4,6 +4,7 @@ use crate::admin::shutdown::{finish_shutdown, notify_peer_of_leave, request_leav
 use crate::admin::stop_all::broadcast_stop;
 use crate::dc::flap_damping::QUARANTINES_ATTRIBUTE;
 use crate::epoch::resign::{peer_can_continue_alone, send_resignation, should_stop_for_peer};
+use crate::fencing::turns::FENCE_TIME_ATTRIBUTE;
 use crate::node::Node;
 use crate::report::addressing::{LOCAL_SETTINGS_ATTRIBUTE, local_settings};
 use crate::resources::adoption::advance_adoption;
@@ -127,6 +128,7 @@ impl Node {
             hearth_forecast::CANNOT_FENCE_ATTRIBUTE,
             self.fencing.unfenceable_nodes(cluster),
         );
+        attributes.set_local_attribute(cluster, now, FENCE_TIME_ATTRIBUTE, self.fencing.fence_time_attribute(cluster));
         attributes.set_local_attribute(cluster, now, hearth_forecast::CANNOT_LOCK_ATTRIBUTE, cannot_lock);
         attributes.set_local_attribute(cluster, now, LOCAL_SETTINGS_ATTRIBUTE, local_settings(cluster, state));
     }

@@ -414,6 +414,10 @@ impl Node {
             }
             self.follow_node_checks(now);
             self.run_executor(now);
+            if self.cluster.adoptions().is_in_progress() {
+                // The first plan follows the probes, and would stop a resource whose rule needs one of these attributes.
+                self.resources.attributes_mut().submit_pending_changes(&mut self.cluster, &mut self.agreement, now);
+            }
             self.send_reports(now);
 
             self.resources.publish_address_reports(&self.cluster, &mut self.fx, now);

@@ -151,7 +151,10 @@ impl Resources {
 
         let unservable =
             cluster.connectivity().unservable_resources(now, cluster.config().cluster.timing.carrier_grace);
-        let has_link = group.resources.iter().all(|member| !unservable.contains(&member.id));
+        // A former owner counts as able to serve until it learns that the group has moved, which must not end a fault early.
+        let was_faulty = self.hook_states.get(&group.id) == Some(&HookState::Fault);
+        let lacks_link = |id| unservable.contains(id) || (was_faulty && cluster.connectivity().is_unsettled(now, id));
+        let has_link = !group.resources.iter().any(|member| lacks_link(&member.id));
         Some(if has_link && self.node_checks.passes_required_checks(cluster, &group.id)? {
             HookState::Backup
         } else {

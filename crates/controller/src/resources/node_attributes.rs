@@ -245,7 +245,9 @@ impl PendingAttributes {
         if !is_pending && self.waiting.len() >= MAX_PENDING_ATTRIBUTES {
             return Err(AttributeError::TooManyPending);
         }
-        self.enqueue_change(AttributeChange { owner, name, value }, now + delay.min(MAX_BATCH_DELAY));
+        // A value that a probe has set decides whether a running resource is adopted.
+        let delay = if cluster.adoptions().is_in_progress() { Duration::ZERO } else { delay.min(MAX_BATCH_DELAY) };
+        self.enqueue_change(AttributeChange { owner, name, value }, now + delay);
         Ok(())
     }
 

@@ -18,7 +18,7 @@ const TIMERS_NOTE: &str = "`deadtime` and `initdead` in ha.cf set the cluster's 
 const NO_THROTTLE_NOTE: &str = "Hearth does not throttle actions by this limit";
 const ACTION_LIMIT_NAMES: OptionNames = &["batch-limit", "migration-limit", "node-action-limit"];
 const HEALTH_STRATEGY: OptionNames = &["node-health-strategy"];
-const STAGGERED_FENCING_NOTE: &str = "two nodes that could fence each other take turns";
+const FENCING_DELAY_EFFECT: &str = "the longest delay is the turn in which one node of a pair fences first";
 
 pub(super) static PROPERTY_ROWS: &[OptionRow] = &[
     obeyed_row(Property, &["maintenance-mode"], Boolean, "sets `maintenance` for all resources, and suspends fencing")
@@ -69,7 +69,7 @@ pub(super) static PROPERTY_ROWS: &[OptionRow] = &[
     )
     .strict(),
     harmless_row(Property, FENCING_ACTION_NAMES, Keywords(&["reboot"]), "this is the default"),
-    obeyed_row(Property, &["stonith-timeout", "fencing-timeout"], Any, "the same as `timeout fence` in ha.cf"),
+    obeyed_row(Property, &["stonith-timeout", "fencing-timeout"], Any, "the timeout of one command to a fence device"),
     harmless_row(
         Property,
         FENCING_ENABLED_NAMES,
@@ -120,12 +120,7 @@ pub(super) static PROPERTY_ROWS: &[OptionRow] = &[
     ),
     harmless_row(Property, &["concurrent-fencing"], Boolean, "Hearth schedules fencing by itself"),
     harmless_row(Property, &["priority-fencing-delay"], Zero, DEFAULT_NOTE),
-    ignored_row(
-        Property,
-        &["priority-fencing-delay"],
-        Any,
-        "two nodes that could fence each other take turns, whatever they run",
-    ),
+    obeyed_row(Property, &["priority-fencing-delay"], Any, FENCING_DELAY_EFFECT),
     harmless_row(Property, &["fence-remote-without-quorum"], Boolean, "Hearth has no remote nodes"),
     harmless_row(Property, &["start-failure-is-fatal"], Is(true), DEFAULT_NOTE),
     ignored_row(
@@ -321,7 +316,7 @@ pub(super) static FENCE_DEVICE_ROWS: &[OptionRow] = &[
         Keywords(&["dynamic-list", "status", "none"]),
         "also every other node that the device confirms",
     ),
-    harmless_row(Fence, &["pcmk_delay_base", "pcmk_delay_max"], Any, STAGGERED_FENCING_NOTE),
+    obeyed_row(Fence, &["pcmk_delay_base", "pcmk_delay_max"], Any, FENCING_DELAY_EFFECT),
     harmless_row(Fence, &["pcmk_action_limit"], Any, NO_THROTTLE_NOTE),
     obeyed_row(Fence, &["pcmk_reboot_action"], Any, "`off` leaves a fenced node off; `reboot` is the default"),
     harmless_row(Fence, &["pcmk_off_action"], Keywords(&["off"]), DEFAULT_NOTE),

@@ -2,12 +2,11 @@
 
 use super::KeepalivedNode;
 use super::interfaces::SharedNames;
-use super::programs::read_program;
+use super::programs::{quote, read_program};
 use super::resources::is_plain_argument;
 use super::words::leading_number;
 use crate::ImportVerdict;
 use crate::blocks::Statement;
-use hearth_display::shell_quote;
 
 /// The largest `rise` and `fall` of ha.cf.
 const MAX_COUNT: f64 = 1000.0;
@@ -28,8 +27,8 @@ pub(super) struct TrackedCheck<'a> {
     pub(super) name: String,
     /// The built-in check of haresources that has the same meaning, if there is one.
     pub(super) builtin_check: Option<String>,
-    /// The shell line that runs the check.
-    pub(super) shell_line: String,
+    /// The options and the command of the `script` line that runs the check otherwise.
+    pub(super) definition: String,
     pub(super) needs_stand_in: bool,
     /// The weight, or 0 for a check that the owner must pass.
     pub(super) weight: i16,
@@ -37,7 +36,7 @@ pub(super) struct TrackedCheck<'a> {
 }
 
 /// The timing of a check. Times are in seconds, and `fall` and `rise` are whole numbers.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Schedule {
     interval: f64,
     fall: f64,
@@ -48,6 +47,12 @@ pub(super) struct Schedule {
 impl Schedule {
     /// The schedule of a check that follows a process at once.
     pub(super) const IMMEDIATE: Schedule = Schedule { interval: 0.5, fall: 1.0, rise: 1.0, timeout: None };
+
+    /// Returns the schedule of a check that passes again after one success.
+    pub(super) fn new(interval: f64, fall: f64, timeout: f64) -> Schedule {
+        let (interval, timeout) = (interval.max(0.05), Some(timeout).filter(|seconds| *seconds >= 0.05));
+        Schedule { interval, fall: fall.floor().clamp(1.0, MAX_COUNT), rise: 1.0, timeout }
+    }
 
     /// Returns the lines of ha.cf for the check `token`.
     pub(super) fn ha_cf_lines(self, token: &str) -> String {
@@ -132,13 +137,13 @@ fn read_weight(entry: &Statement, defined: Option<&Statement>) -> i16 {
 /// Returns a check that tests whether a local interface has a carrier.
 pub(super) fn carrier_check<'a>(names: &SharedNames, statement: &'a Statement, interface: &str) -> TrackedCheck<'a> {
     let shared = names.shared_name(interface);
-    let path = shell_quote(format!("/sys/class/net/{interface}/carrier").as_ref()).display().to_string();
+    let path = quote(&format!("/sys/class/net/{interface}/carrier"));
     TrackedCheck {
         statement,
         kind: CheckKind::Interface,
         name: shared.unwrap_or(interface).to_owned(),
         builtin_check: shared.map(|name| format!("carrier:{name}")),
-        shell_line: format!("read -r carrier <{path} && [ \"$carrier\" = 1 ]"),
+        definition: format!("grep -qx 1 {path}"),
         needs_stand_in: false,
         weight: 0,
         schedule: Schedule { interval: 0.1, ..Schedule::IMMEDIATE },
@@ -177,13 +182,19 @@ fn process_check<'a>(entry: &'a Statement, definition: &'a Statement) -> Option<
     let [fall, rise] = delays.map(|delay| checked_count(definition, (delay.unwrap_or(0.0) / interval).ceil() + 1.0));
 
     // The brackets also keep the name out of the process list, where another check could find it.
-    let pattern = name.chars().fold(String::new(), |pattern, ch| format!("{pattern}[{ch}]"));
+    let bracket =
+        |(index, ch): (usize, char)| if index == 0 || ".+".contains(ch) { format!("[{ch}]") } else { ch.into() };
+    let pattern: String = name.char_indices().map(bracket).collect();
+    let command = match quorum > 1.0 {
+        true => format!("sh -c {}", quote(&format!("[ $(pgrep -c -x \"{pattern}\") -ge {quorum} ]"))),
+        false => format!("pgrep -x {}", quote(&pattern)),
+    };
     Some(TrackedCheck {
         statement: entry,
         kind: CheckKind::Process,
         name: entry.keyword().to_owned(),
         builtin_check: is_builtin.then(|| format!("process:{name}")),
-        shell_line: format!("[ \"$(pgrep -c -x '{pattern}')\" -ge {quorum} ]"),
+        definition: format!("user=root {command}"),
         needs_stand_in: false,
         weight: 0,
         schedule: Schedule { interval, fall, rise, timeout: None },
@@ -212,7 +223,7 @@ fn script_check<'a>(node: &KeepalivedNode, entry: &'a Statement, definition: &St
         kind: CheckKind::Script,
         name: entry.keyword().to_owned(),
         builtin_check: None,
-        shell_line: program.shell_line,
+        definition: program.definition,
         needs_stand_in: program.needs_stand_in,
         weight: 0,
         schedule,

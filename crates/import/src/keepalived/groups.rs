@@ -3,6 +3,7 @@
 use super::KeepalivedNode;
 use super::checks::{self, CheckKind, TrackedCheck};
 use super::interfaces::SharedNames;
+use super::local_servers;
 use super::programs::{self, Program};
 use super::resources::{self, InstanceResources, is_plain_argument};
 use crate::ImportVerdict;
@@ -59,7 +60,12 @@ impl VrrpGroup<'_> {
     }
 }
 
-pub(super) fn read_groups<'a>(node: &'a KeepalivedNode, names: &SharedNames) -> Vec<VrrpGroup<'a>> {
+/// Returns the groups of `node`, which is one of `nodes`.
+pub(super) fn read_groups<'a>(
+    nodes: &[KeepalivedNode],
+    node: &'a KeepalivedNode,
+    names: &SharedNames,
+) -> Vec<VrrpGroup<'a>> {
     let (mut ungrouped, mut instance_names, mut virtual_macs) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     for statement in node.root.children_named("vrrp_instance") {
         if instance_names.insert(statement.token(1)) {
@@ -85,6 +91,19 @@ pub(super) fn read_groups<'a>(node: &'a KeepalivedNode, names: &SharedNames) -> 
     }
 
     groups.append(&mut ungrouped);
+    let servers =
+        node.root.children_named("virtual_server").filter(|server| local_servers::is_local(nodes, node, server));
+    for (address, check) in servers.filter_map(|server| local_servers::read_check(node, server)) {
+        // Stopping keepalived gave up all groups, and the node did not take them back by itself.
+        let has_address = |group: &VrrpGroup<'_>| group.resources.addresses.iter().any(|(ip, _)| *ip == address);
+        if !groups.iter().any(has_address) {
+            check.statement.add_finding(ImportVerdict::Impossible, "no instance has its address");
+        }
+        for group in &mut groups {
+            group.tracked_checks.push(check.clone());
+            group.preempts = false;
+        }
+    }
     for group in &mut groups {
         let dead_time = group.instances[0].dead_time;
         group.tracked_checks.iter_mut().for_each(|check| check.outlast(dead_time));

@@ -57,8 +57,11 @@ fn interface_roles(instance: &Statement) -> Vec<(String, &str)> {
     let id = format!("{:?} {:?}", value("virtual_router_id"), addresses().map(Statement::keyword).min());
 
     let mut roles = Vec::from_iter(value("interface").map(|name| (id.clone(), name)));
+    // A link-local address may be on several interfaces.
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for entry in addresses() {
-        roles.extend(entry.token_after("dev").map(|name| (format!("{id} {}", entry.keyword()), name)));
+        let count = counts.entry(entry.keyword()).and_modify(|count| *count += 1).or_default();
+        roles.extend(entry.token_after("dev").map(|name| (format!("{id} {} {count}", entry.keyword()), name)));
     }
     for (index, entry) in entries("virtual_routes").chain(entries("virtual_rules")).enumerate() {
         let options = entry.tokens.windows(2).filter(|pair| is_interface_option(&pair[0]));

@@ -30,14 +30,42 @@ const BLOCKS: &[(&str, &str)] = &[
     ("SMTP_CHECK", "host"),
 ];
 
-const PROGRAM_KEYWORDS: &str = "script notify notify_master notify_backup notify_fault notify_stop";
+const PROGRAM_KEYWORDS: &str =
+    "script notify notify_master notify_backup notify_fault notify_stop notify_down misc_path";
 
 /// The keywords that are translated wherever keepalived accepts them. One that remains is in the wrong block.
 const TRANSLATED_KEYWORDS: &str = "global_defs vrrp_instance vrrp_sync_group virtual_server real_server group state interface \
     virtual_router_id priority advert_int nopreempt preempt_delay dont_track_primary use_vmac virtual_ipaddress \
     virtual_ipaddress_excluded virtual_routes virtual_rules unicast_peer unicast_src_ip track_interface track_script \
     track_process script interval timeout rise fall notify notify_master notify_backup notify_fault notify_stop auth_type \
-    auth_pass";
+    auth_pass misc_path misc_timeout misc_dynamic";
+
+/// Keywords whose verdict is a change or a refusal, after the only blocks in which keepalived accepts them.
+const VALID_BLOCKS: &[(&str, &str)] = &[
+    (
+        "",
+        "static_ipaddress static_routes static_rules vrrp_track_file bfd_instance net_namespace net_namespace_ipvs SSL",
+    ),
+    (
+        "global_defs",
+        "vrrp_strict lvs_sync_daemon lvs_timeouts startup_script shutdown_script enable_snmp enable_traps enable_dbus \
+         notify_fifo notify_fifo_script vrrp_notify_fifo vrrp_notify_fifo_script vrrp_garp_extra_if",
+    ),
+    (
+        "vrrp_instance",
+        "no_accept strict_mode track_src_ip unicast_fault_no_peer lvs_sync_daemon_interface notify_master_rx_lower_pri \
+         notify_deleted use_ipvlan use_vmac_addr vrf",
+    ),
+    ("virtual_server", "quorum quorum_up quorum_down hysteresis"),
+    ("virtual_server real_server", "weight"),
+    ("virtual_server real_server TCP_CHECK HTTP_GET SSL_GET SMTP_CHECK DNS_CHECK MISC_CHECK", "delay_loop"),
+    ("real_server", "notify_up notify_down uthreshold lthreshold FILE_CHECK BFD_CHECK"),
+    (
+        "TCP_CHECK HTTP_GET SSL_GET SMTP_CHECK DNS_CHECK PING_CHECK UDP_CHECK host",
+        "connect_ip connect_port bindto bind_if bind_port",
+    ),
+    ("url", "digest"),
+];
 
 /// Keywords with their verdict and its reason.
 const UNUSED_KEYWORDS: &[(&str, ImportVerdict, &str)] = &[
@@ -65,7 +93,7 @@ const UNUSED_KEYWORDS: &[(&str, ImportVerdict, &str)] = &[
     ("static_ipaddress static_routes static_rules", Impossible, "move them to the node's own network configuration"),
     ("net_namespace net_namespace_ipvs use_ipvlan vrf use_vmac_addr", Impossible, "not supported"),
     ("full_command param_match quorum_max", Impossible, "not supported; track a script with pgrep"),
-    ("MISC_CHECK FILE_CHECK BFD_CHECK", Impossible, "not translated; afterwards use `checktype=external` in its place"),
+    ("FILE_CHECK BFD_CHECK", Impossible, "not translated; afterwards use `checktype=external` in its place"),
     ("connect_ip bindto bind_if bind_port fwmark", Impossible, "a check always goes to the real server's own address"),
     (
         "digest",
@@ -96,7 +124,7 @@ const UNUSED_KEYWORDS: &[(&str, ImportVerdict, &str)] = &[
         "sh-port sh-fallback mh-port mh-fallback flag-1 flag-2 flag-3 hashed uthreshold lthreshold lvs_timeouts SSL \
          persistence_engine sorry_server_inhibit sorry_server_lvs_method regex_no_match regex_options regex_min_offset \
          regex_max_offset http_protocol enable_sni helo_name host type payload require_reply min_reply_length \
-         max_reply_length virtualhost connect_timeout connect_port",
+         max_reply_length virtualhost connect_timeout connect_port fast_recovery tls_compliant delay_loop weight",
         Changed("virtual-servers"),
         "ignored",
     ),
@@ -142,7 +170,15 @@ const UNUSED_KEYWORDS: &[(&str, ImportVerdict, &str)] = &[
          vrrp_rx_bufs_multiplier lvs_flush lvs_flush_on_stop lvs_flush_onstop dynamic_interfaces default_interface \
          disable_local_igmp snmp_socket snmp_name dbus_service_name use_pid_dir child_wait_time umask include_check \
          reload_check_config startup_script_timeout shutdown_script_timeout ha_suspend ip_family no_email_faults \
-         no_checker_emails notify_priority_changes vrrp_notify_priority_changes smtp_alert smtp_alert_vrrp smtp_alert_checker",
+         no_checker_emails notify_priority_changes vrrp_notify_priority_changes smtp_alert smtp_alert_vrrp smtp_alert_checker \
+         bfd_cpu_affinity bfd_no_swap bfd_priority bfd_process_name bfd_rlimit_rtime bfd_rlimit_rttime bfd_rt_priority \
+         config_save_dir data_use_instance dbus_no_interface_name fifo_write_vrrp_states_on_reload iproute_etc_dir \
+         iproute_usr_dir json_dump_file json_version lvs_netlink_cmd_rcv_bufs lvs_netlink_cmd_rcv_bufs_force \
+         lvs_netlink_monitor_rcv_bufs lvs_netlink_monitor_rcv_bufs_force namespace_with_ipsets nftables_ipvs \
+         nftables_ipvs_priority nftables_ipvs_start_fwmark no_virtual_ipaddress owner_ignore_adverts random_seed regex_stack \
+         reload_file reload_repeat reload_time_file rs_init_notifies snmp_rs_stats_update_interval \
+         snmp_vs_stats_update_interval state_dump_file stats_dump_file thread_timer_expired timer_expired_backup \
+         tmp_config_directory use_symlink_paths v3_checksum_as_v2 vmac_addr_prefix vrrp_owner_ignore_adverts",
         Same,
         "it only concerns keepalived or VRRP",
     ),
@@ -162,18 +198,22 @@ pub(super) fn names_program(keyword: &str) -> bool {
     lists(PROGRAM_KEYWORDS, keyword)
 }
 
-/// Returns the verdict on a statement that the translation has not used, with its explanation.
-pub(super) fn explain_unused(statement: &Statement) -> (ImportVerdict, String) {
+/// Returns the verdict on a statement in the block `parent` that the translation has not used, with its explanation.
+pub(super) fn explain_unused(parent: &Statement, statement: &Statement) -> (ImportVerdict, String) {
     let keyword = statement.keyword();
     let find = |keyword: &str| UNUSED_KEYWORDS.iter().find(|(keywords, ..)| lists(keywords, keyword));
     let lowercase = keyword.to_ascii_lowercase();
+    let is_misplaced =
+        VALID_BLOCKS.iter().any(|(blocks, keywords)| lists(keywords, keyword) && !lists(blocks, parent.keyword()));
     let (verdict, reason) = match find(keyword) {
-        Some((_, verdict, reason)) => (*verdict, *reason),
-        None if lists(TRANSLATED_KEYWORDS, keyword) => (Same, "keepalived ignores it in this block; check the braces"),
-        None if lists(TRANSLATED_KEYWORDS, &lowercase) || find(&lowercase).is_some() => {
+        Some((_, verdict, reason)) if !is_misplaced => (*verdict, *reason),
+        _ if is_misplaced || lists(TRANSLATED_KEYWORDS, keyword) => {
+            (Same, "keepalived ignores it in this block; check the braces")
+        }
+        _ if lists(TRANSLATED_KEYWORDS, &lowercase) || find(&lowercase).is_some() => {
             (Same, "keepalived ignores it too, because its keywords are case-sensitive")
         }
-        None => (Changed("unknown-keyword"), "unknown in this block, and ignored"),
+        _ => (Same, "keepalived 2.3 does not know it in this block, and ignores it too"),
     };
     (verdict, reason.to_owned())
 }

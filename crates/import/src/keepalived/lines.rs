@@ -3,15 +3,9 @@
 use super::checks::{Schedule, TrackedCheck};
 use super::groups::VrrpGroup;
 use super::programs::render_script;
-use super::stand_in;
-use crate::{ImportVerdict, OutputFile};
+use crate::ImportVerdict;
+use hearth_types::named_script::{SCRIPT_PREFIX, STAND_IN_CHECK, is_script_name};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
-
-/// The start of a hook. It drops its arguments, because they name the group and a check could find them with `ps`.
-const HOOK_PREAMBLE: &str = r#"[ $# = 0 ] || exec env HOOK_STATE="$3" HOOK_PRIORITY="$4" "$0"
-state=$HOOK_STATE priority=$HOOK_PRIORITY
-"#;
 
 /// A group as one node's configuration defines it.
 #[derive(Clone, Copy)]
@@ -22,16 +16,24 @@ pub(super) struct NodeGroup<'a> {
     pub(super) priority: u8,
 }
 
-/// The generated scripts and the ha.cf settings that the translated haresources needs.
+/// Everything that Hearth knows about a named script. Two checks or hooks share a name only if all of it is equal.
+#[derive(PartialEq)]
+struct ScriptKey<'a> {
+    /// The definitions on each node of the cluster.
+    definitions: Vec<(&'a str, Vec<String>)>,
+    /// The schedule of a check, and whether its weight is positive on each node that has it. `None` for a hook.
+    check: Option<(Schedule, Vec<bool>)>,
+}
+
+/// The named scripts and the other ha.cf settings that the translated haresources needs.
 pub(super) struct GeneratedExtras<'a> {
     /// All nodes. Each of them runs every check, even for a group that it cannot own.
     nodes: &'a [&'a str],
-    has_stand_in: bool,
+    pub(super) has_stand_in: bool,
     /// True if some node preempts, so that ha.cf has `auto_failback on`.
     pub(super) has_failback: bool,
-    pub(super) scripts: Vec<OutputFile>,
-    /// The comments for haresources that state what each script is.
-    pub(super) legend: String,
+    /// The named scripts, each with the properties that its users must share.
+    scripts: Vec<(String, ScriptKey<'a>)>,
     /// The schedule of each check, by its name in haresources.
     pub(super) schedules: BTreeMap<String, Schedule>,
 }
@@ -44,12 +46,10 @@ impl<'a> GeneratedExtras<'a> {
             has_stand_in,
             has_failback: merged_groups.iter().any(|members| preempting_members(members).next().is_some()),
             scripts: Vec::new(),
-            legend: String::new(),
             schedules: BTreeMap::new(),
         };
         if has_stand_in {
-            extras.scripts.extend(stand_in::files());
-            extras.schedules.insert(stand_in::CHECK.to_owned(), Schedule::IMMEDIATE);
+            extras.schedules.insert(STAND_IN_CHECK.to_owned(), Schedule::IMMEDIATE);
         }
         extras
     }
@@ -61,7 +61,7 @@ impl<'a> GeneratedExtras<'a> {
         let passive: Vec<&str> =
             members.iter().filter(|member| !member.group.preempts).map(|member| member.node).collect();
         tokens.extend((self.has_failback && !passive.is_empty()).then(|| format!("nopreempt::{}", passive.join("::"))));
-        tokens.extend(self.has_stand_in.then(|| stand_in::CHECK.to_owned()));
+        tokens.extend(self.has_stand_in.then(|| STAND_IN_CHECK.to_owned()));
 
         // A check is shared by the nodes that give it the same role and schedule.
         let mut checks: Vec<BTreeMap<&str, &TrackedCheck<'_>>> = Vec::new();
@@ -118,56 +118,49 @@ impl<'a> GeneratedExtras<'a> {
     }
 
     fn add_check_script(&mut self, first: &TrackedCheck<'_>, by_node: &BTreeMap<&str, &TrackedCheck<'_>>) -> String {
-        // A script that keepalived has disabled adds no positive weight, so it must count as failed.
-        let body = |node: &str| match by_node.get(node) {
-            Some(check) if check.weight > 0 => format!("skip_status=1\n{}\n", check.shell_line),
-            Some(check) => format!("{}\n", check.shell_line),
-            None => "exit 0\n".to_owned(),
-        };
-        let bodies: Vec<(&str, String)> = self.nodes.iter().map(|node| (*node, body(node))).collect();
-        let preamble = self.stand_in_line("echo 'keepalived.service is stopped' >&2 && exit 1");
-        // The comment keeps groups with different schedules from sharing a script, for which ha.cf has only one.
-        let preamble = format!(
-            "# Imported with: {}\n{preamble}",
-            first.schedule.ha_cf_lines("").split_whitespace().collect::<Vec<_>>().join(" ")
-        );
-        self.add_script("check", &format!("the check {}", first.name), &preamble, &bodies)
+        let definitions =
+            |node: &&'a str| (*node, Vec::from_iter(by_node.get(node).map(|check| check.definition.clone())));
+        let check = Some((first.schedule, by_node.values().map(|check| check.weight > 0).collect()));
+        self.add_script(&first.name, ScriptKey { definitions: self.nodes.iter().map(definitions).collect(), check })
     }
 
     fn hook_token(&mut self, members: &[NodeGroup<'_>]) -> Option<String> {
         members.iter().find(|member| !member.group.notify_scripts.is_empty())?;
-        // keepalived ignores the exit status of a notify script, whereas Hearth would repeat a failed call.
-        let body = |node: &str| {
+        let definitions = |node: &&'a str| {
             let scripts =
-                members.iter().filter(|member| member.node == node).flat_map(|member| &member.group.notify_scripts);
-            scripts.flat_map(|script| [script.shell_line.as_str(), "\n"]).chain(["exit 0\n"]).collect::<String>()
+                members.iter().filter(|member| member.node == *node).flat_map(|member| &member.group.notify_scripts);
+            (*node, scripts.map(|script| script.definition.clone()).collect())
         };
-        let bodies: Vec<(&str, String)> = self.nodes.iter().map(|node| (*node, body(node))).collect();
-        let preamble = HOOK_PREAMBLE.to_owned() + &self.stand_in_line("[ \"$state\" = FAULT ] && state=STOP");
-        let subject = format!("the notify scripts of {}", members[0].group.statement.token(1));
-        Some(format!("notify::{}", self.add_script("notify", &subject, &preamble, &bodies)))
+        let key = ScriptKey { definitions: self.nodes.iter().map(definitions).collect(), check: None };
+        Some(format!("notify::{}", self.add_script(members[0].group.statement.token(1), key)))
     }
 
-    /// Returns shell lines that run `command` if there is a stand-in and it is stopped.
-    fn stand_in_line(&self, command: &str) -> String {
-        let line = || format!("{}is_stand_in_stopped && {command}\n", stand_in::IS_STOPPED_FUNCTION);
-        self.has_stand_in.then(line).unwrap_or_default()
-    }
-
-    /// Adds a script unless the same one exists, and returns its path. The name is only a number, because a check such
-    /// as `pgrep nginx` would find a script that is named after its service.
-    fn add_script(&mut self, kind: &str, subject: &str, preamble: &str, bodies: &[(&str, String)]) -> String {
-        let text = render_script(&format!("Runs {subject}, imported from keepalived.conf."), preamble, bodies);
-        if let Some(script) = self.scripts.iter().find(|script| script.text == text) {
-            return format!("/etc/ha.d/{}", script.name);
+    /// Adds a script under the name that it had, or a similar one if that is taken. Returns the reference for haresources.
+    fn add_script(&mut self, original_name: &str, key: ScriptKey<'a>) -> String {
+        let base = super::safe_file_name(original_name);
+        let base = if is_script_name(&base) { base } else { format!("script-{base}") };
+        let mut names = std::iter::once(base.clone()).chain((2..).map(|number: u32| format!("{base}-{number}")));
+        let is_usable =
+            |name: &String| self.scripts.iter().all(|(other, other_key)| other != name || *other_key == key);
+        let name = names.find(is_usable).unwrap_or_default();
+        if self.scripts.iter().all(|(other, _)| *other != name) {
+            self.scripts.push((name.clone(), key));
         }
+        format!("{SCRIPT_PREFIX}{name}")
+    }
 
-        let prefix = format!("keepalived/{kind}-");
-        let name =
-            format!("{prefix}{}", self.scripts.iter().filter(|script| script.name.starts_with(&prefix)).count() + 1);
-        let _ = writeln!(self.legend, "# {name} runs {}.", hearth_display::sanitize(subject));
-        self.scripts.push(OutputFile::new(&name, text, 0o700));
-        format!("/etc/ha.d/{name}")
+    /// Returns the paragraphs of ha.cf that define the scripts and set the schedules of the checks.
+    pub(super) fn ha_cf_text(&self) -> String {
+        let mut schedules = self.schedules.clone();
+        let mut text = String::new();
+        for (name, key) in &self.scripts {
+            text += &format!("\n{}", render_script(name, &key.definitions));
+            for token in ["needs", "prefers"].map(|kind| format!("{kind}::{SCRIPT_PREFIX}{name}")) {
+                text.extend(schedules.remove(&token).map(|schedule| schedule.ha_cf_lines(&token)));
+            }
+        }
+        text.extend(schedules.iter().map(|(token, schedule)| format!("\n{}", schedule.ha_cf_lines(token))));
+        text
     }
 }
 

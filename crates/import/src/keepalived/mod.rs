@@ -6,6 +6,8 @@ mod groups;
 mod interfaces;
 mod keywords;
 mod lines;
+mod local_servers;
+mod misc_check;
 mod programs;
 mod resources;
 mod source;
@@ -43,11 +45,11 @@ impl KeepalivedNode {
         let root = source::read(name, path, files)?;
         hearth_runtime::secrets::collect(|secrets| root.collect_secrets(secrets));
 
-        let settings = root.children.iter().flat_map(|block| &block.children);
-        let commands: BTreeSet<&str> = settings
-            .filter(|setting| keywords::names_program(setting.keyword()))
-            .map(|setting| setting.token(1))
-            .collect();
+        let (mut commands, mut pending) = (BTreeSet::new(), vec![&root]);
+        while let Some(statement) = pending.pop() {
+            commands.extend(keywords::names_program(statement.keyword()).then(|| statement.token(1)));
+            pending.extend(&statement.children);
+        }
         let commands = commands.into_iter().map(|text| (text.to_owned(), CommandFacts::gather(text, files))).collect();
         Ok(KeepalivedNode { name: name.to_owned(), root, is_assumed: false, commands })
     }
@@ -69,6 +71,11 @@ impl KeepalivedNode {
             entries.filter_map(|entry| entry.keyword().split('/').next()?.parse().ok()).collect()
         };
         self.root.children_named("vrrp_instance").map(|instance| (instance.token(1), addresses(instance))).collect()
+    }
+
+    /// Returns what is known about the command of a statement that names a program.
+    fn facts_about(&self, statement: &Statement) -> CommandFacts {
+        self.commands.get(statement.token(1)).copied().unwrap_or_default()
     }
 
     fn global_defs(&self) -> impl Iterator<Item = &Statement> {
@@ -109,7 +116,7 @@ pub fn translate(nodes: &[KeepalivedNode]) -> Result<ImportResult, InvalidNodeLi
     let mut translation = ImportResult::default();
     let shared_names = SharedNames::assign(nodes);
     let groups_by_node: Vec<Vec<VrrpGroup<'_>>> =
-        nodes.iter().zip(&shared_names).map(|(node, names)| groups::read_groups(node, names)).collect();
+        nodes.iter().zip(&shared_names).map(|(node, names)| groups::read_groups(nodes, node, names)).collect();
     let merged_groups = merge_groups(nodes, &groups_by_node, &mut translation);
 
     let node_names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
@@ -117,9 +124,12 @@ pub fn translate(nodes: &[KeepalivedNode]) -> Result<ImportResult, InvalidNodeLi
     let (haresources, balancers) = build_haresources(nodes, &merged_groups, &mut extras);
     let mut ha_cf = build_ha_cf(nodes, &merged_groups, &extras, &mut translation);
     ha_cf.extend(shared_names.iter().zip(&node_names).flat_map(|(names, node)| names.ha_cf_lines(node)));
+    ha_cf += &extras.ha_cf_text();
     translation.files =
         vec![OutputFile::new("ha.cf", ha_cf, 0o644), OutputFile::new("haresources", haresources, 0o644)];
-    translation.files.extend(balancers.into_iter().chain(extras.scripts));
+    translation
+        .files
+        .extend(balancers.into_iter().chain(extras.has_stand_in.then(stand_in::files).into_iter().flatten()));
     translation.protect_secrets();
 
     for node in nodes {
@@ -180,16 +190,14 @@ fn build_haresources(
     extras: &mut GeneratedExtras<'_>,
 ) -> (String, Vec<OutputFile>) {
     let servers: Vec<Vec<virtual_servers::VirtualServer<'_>>> =
-        nodes.iter().map(virtual_servers::read_virtual_servers).collect();
+        nodes.iter().map(|node| virtual_servers::read_virtual_servers(nodes, node)).collect();
     let reference_servers = servers.iter().find(|node_servers| !node_servers.is_empty()).map_or(&[][..], Vec::as_slice);
-    for server in servers
-        .iter()
-        .flatten()
-        .filter(|server| reference_servers.iter().all(|reference| reference.text != server.text))
-    {
+    for server in servers.iter().flatten().filter(|server| {
+        reference_servers.iter().all(|reference| (&reference.text, &reference.script) != (&server.text, &server.script))
+    }) {
         server.statement.add_finding(
             ImportVerdict::Impossible,
-            "it differs from the virtual servers of the first node; make them the same",
+            "it differs from the virtual servers of the first node, but all nodes of Hearth share one list",
         );
     }
 
@@ -211,6 +219,9 @@ fn build_haresources(
         nodes.iter().map(|node| node.name.to_lowercase()).chain(["all", "local", "foreign"].map(str::to_owned)),
     );
     let mut addresses = BTreeSet::new();
+    for script in reference_servers.iter().filter_map(|server| server.script.as_ref()) {
+        files.extend((!files.contains(script)).then(|| script.clone()));
+    }
 
     for (index, members) in merged_groups.iter().enumerate() {
         let group = members[0].group;
@@ -265,7 +276,7 @@ fn build_haresources(
         let separator = if is_long { " \\\n\t" } else { " " };
         let _ = writeln!(text, "{} {}", order.join(","), tokens.join(separator));
     }
-    (extras.legend.clone() + &text, files)
+    (text, files)
 }
 
 fn build_ha_cf(
@@ -301,8 +312,6 @@ fn build_ha_cf(
         true => writeln!(text, "auto_failback on"),
         false => writeln!(text, "auto_failback off"),
     };
-
-    text.extend(extras.schedules.iter().map(|(check, schedule)| schedule.ha_cf_lines(check)));
 
     let globals = || nodes.iter().flat_map(KeepalivedNode::global_defs);
     if globals().filter(|block| groups::sends_mail(block)).count() > 0 || groups().any(|group| group.sends_mail) {

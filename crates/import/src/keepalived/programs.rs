@@ -1,17 +1,16 @@
-//! Generates the shell scripts that start check scripts and notify scripts as keepalived does.
+//! Translates check scripts and notify scripts into the `script` lines of ha.cf.
 
 use super::{KeepalivedNode, stand_in, words};
 use crate::blocks::Statement;
 use crate::{FileSource, ImportVerdict};
 use hearth_display::shell_quote;
-use std::fmt::Write as _;
 use std::path::Path;
 
 /// The facts that a node's files reveal about a command.
 #[derive(Clone, Copy, Default)]
 pub(super) struct CommandFacts {
-    is_missing: bool,
-    needs_stand_in: bool,
+    pub(super) is_missing: bool,
+    pub(super) needs_stand_in: bool,
 }
 
 impl CommandFacts {
@@ -30,20 +29,25 @@ impl CommandFacts {
 /// A check script or notify script.
 #[derive(Clone)]
 pub(super) struct Program {
-    /// The call of the shell function `run`, to which further arguments can be appended.
-    pub(super) shell_line: String,
+    /// The options and the command, as they follow the name in a `script` line.
+    pub(super) definition: String,
     pub(super) needs_stand_in: bool,
 }
 
-/// Translates the command of `statement`, which belongs to the top-level `block`. `account` is the user and the group
-/// that are given for this command, if any. Returns `None` if keepalived cannot read the command.
-pub(super) fn read_program(
-    node: &KeepalivedNode,
-    block: &Statement,
-    statement: &Statement,
-    account: &[String],
-) -> Option<Program> {
-    let Some(mut command) = words::split_command(statement.token(1)).filter(|words| !words.is_empty()) else {
+/// Returns a word in the quotes that ha.cf needs for it, if any.
+pub(super) fn quote(word: &str) -> String {
+    match word {
+        _ if !word.is_empty() && word.chars().all(|ch| ch.is_ascii_alphanumeric() || "/._-=:,+@%".contains(ch)) => {
+            word.into()
+        }
+        _ if !word.contains('\'') => format!("'{word}'"),
+        _ => format!("\"{}\"", word.replace('\\', "\\\\").replace('"', "\\\"")),
+    }
+}
+
+/// Returns the words of the command in `statement`, or `None` if keepalived cannot read them.
+pub(super) fn read_command(statement: &Statement) -> Option<Vec<String>> {
+    let Some(command) = words::split_command(statement.token(1)).filter(|words| !words.is_empty()) else {
         statement
             .add_finding(ImportVerdict::Same, "it is empty or has an unmatched quote, so keepalived ignores it too");
         return None;
@@ -54,13 +58,30 @@ pub(super) fn read_program(
     if is_redirection {
         let quoted = command[1..].iter().map(|word| shell_quote(word.as_ref()).display().to_string());
         let line = std::iter::once(command[0].clone()).chain(quoted).collect::<Vec<_>>().join(" ");
-        command = vec!["/bin/sh".to_owned(), "-c".to_owned(), line];
-    } else if command.iter().any(is_shell_syntax) {
+        return Some(vec!["/bin/sh".to_owned(), "-c".to_owned(), line]);
+    }
+    if command.iter().any(is_shell_syntax) {
         let text = "as in keepalived 2, no shell reads this command, so `|`, `&&` and `>` are plain arguments";
         statement.add_finding(ImportVerdict::Same, text);
     }
+    Some(command)
+}
 
-    let facts = node.commands.get(statement.token(1)).copied().unwrap_or_default();
+/// Translates the command of `statement`, which belongs to the top-level `block`. `account` is the user and the group
+/// that are given for this command, if any. Returns `None` if keepalived cannot read the command.
+pub(super) fn read_program(
+    node: &KeepalivedNode,
+    block: &Statement,
+    statement: &Statement,
+    account: &[String],
+) -> Option<Program> {
+    let command = read_command(statement)?;
+    if command.iter().chain(account).any(|word| word.contains(['\n', '\r'])) {
+        let text = "a word of ha.cf cannot contain a line break; put the command into a script";
+        statement.add_finding(ImportVerdict::Impossible, text);
+    }
+
+    let facts = node.facts_about(statement);
     if facts.needs_stand_in {
         statement.add_finding(ImportVerdict::Same, stand_in::EXPLANATION);
     }
@@ -73,25 +94,22 @@ pub(super) fn read_program(
         statement.add_finding(ImportVerdict::Changed("unread-script"), text);
     }
 
-    let security: Vec<&Statement> =
-        node.global_defs().filter_map(|globals| globals.consume_last("enable_script_security")).collect();
-    for setting in &security {
-        setting.add_finding(
-            ImportVerdict::Same,
-            "scripts are still skipped if other users can change them and they would run as root, or if neither \
-             `script_user` nor the user keepalived_script exists",
-        );
-    }
-
-    let [user, group] = select_account(node, block, account);
-    let rule = if security.is_empty() { "any" } else { "secure" };
-    let words = ["run", user, group, rule].into_iter().chain(command.iter().map(String::as_str));
-    let shell_line = words.map(|word| shell_quote(word.as_ref()).display().to_string()).collect::<Vec<_>>().join(" ");
-    Some(Program { shell_line, needs_stand_in: facts.needs_stand_in })
+    let mut words = match select_account(node, block, account) {
+        ["", _] => Vec::new(),
+        [user, ""] => vec![format!("user={}", quote(user))],
+        [user, group] => vec![format!("user={}", quote(&format!("{user}:{group}")))],
+    };
+    words.extend(node.global_setting("enable_script_security").map(|_| "secure=yes".to_owned()));
+    // Without quotes, a program such as `LANG=C` would be read as an option.
+    let program = quote(&command[0]);
+    words.push(if program == command[0] && program.contains('=') { format!("'{program}'") } else { program });
+    words.extend(command[1..].iter().map(|word| quote(word)));
+    Some(Program { definition: words.join(" "), needs_stand_in: facts.needs_stand_in })
 }
 
-/// Returns the user and the group for `run`. Only the `global_defs` above a script's block apply to it.
-fn select_account<'a>(node: &'a KeepalivedNode, block: &Statement, account: &'a [String]) -> [&'a str; 2] {
+/// Returns the user and the group of a script, each of which is empty for the default. Only the `global_defs` above a script's
+/// block apply to it.
+pub(super) fn select_account<'a>(node: &'a KeepalivedNode, block: &Statement, account: &'a [String]) -> [&'a str; 2] {
     let earlier = node.root.children.iter().take_while(|other| !std::ptr::eq(*other, block));
     let globals: Vec<&Statement> = earlier.filter(|other| other.keyword() == "global_defs").collect();
     let default = || globals.iter().rev().find_map(|globals| Some(&globals.consume_last("script_user")?.tokens[1..]));
@@ -104,23 +122,22 @@ fn select_account<'a>(node: &'a KeepalivedNode, block: &Statement, account: &'a 
     }
 }
 
-/// Returns a shell script that runs `preamble`, and then the body for the node on which it is executed. `bodies` pairs
-/// each node of the cluster with its body.
-pub(super) fn render_script(comment: &str, preamble: &str, bodies: &[(&str, String)]) -> String {
-    let functions = include_str!("run.sh").split_once('\n').map_or("", |(_, functions)| functions);
-    let mut text = format!("#!/bin/sh\n# {}\n\n{functions}\n{preamble}", hearth_display::sanitize(comment));
-    if let Some((_, body)) = bodies.first().filter(|(_, first)| bodies.iter().all(|(_, body)| body == first)) {
-        return text + body;
+/// Returns the `script` lines for the definitions that each node of the cluster has. A line that is the same on all nodes is
+/// written once.
+pub(super) fn render_script(name: &str, by_node: &[(&str, Vec<String>)]) -> String {
+    let mut text = String::new();
+    for index in 0..by_node.iter().map(|(_, definitions)| definitions.len()).max().unwrap_or(0) {
+        let first = by_node[0].1.get(index);
+        let is_shared = by_node.iter().all(|(_, definitions)| definitions.get(index) == first);
+        for (node, definitions) in &by_node[..if is_shared { 1 } else { by_node.len() }] {
+            let option = if is_shared { String::new() } else { format!(" node={node}") };
+            text.extend(definitions.get(index).map(|definition| format!("script {name}{option} {definition}\n")));
+        }
     }
-
-    text.push_str("node=${HA_CURHOST:-$(uname -n)}\ncase $node in\n");
-    for (node, body) in bodies {
-        let _ = writeln!(text, "{0} | {0}.*)\n{body};;", node.to_lowercase());
-    }
-    text + "*) echo \"$node is not a node of this script\" >&2 && exit 1 ;;\nesac\n"
+    text
 }
 
-/// Returns the calls of the notify scripts of a block. `kind` is `INSTANCE` or `GROUP`.
+/// Returns the notify scripts of a block. `kind` is `INSTANCE` or `GROUP`.
 pub(super) fn read_notify_scripts(node: &KeepalivedNode, block: &Statement, kind: &str) -> Vec<Program> {
     let read = |keyword: &str| {
         let mut statements = block.children_named(keyword);
@@ -136,17 +153,14 @@ pub(super) fn read_notify_scripts(node: &KeepalivedNode, block: &Statement, kind
 
     let mut calls = Vec::new();
     for state in ["MASTER", "BACKUP", "FAULT", "STOP"] {
-        calls.extend(read(&format!("notify_{}", state.to_lowercase())).map(|program| Program {
-            shell_line: format!("[ \"$state\" != {state} ] || ({})", program.shell_line),
-            ..program
-        }));
+        let program = read(&format!("notify_{}", state.to_lowercase()));
+        calls.extend(
+            program.map(|program| Program { definition: format!("state={state} {}", program.definition), ..program }),
+        );
     }
-    let (name, priority) = (
-        shell_quote(block.token(1).as_ref()).display().to_string(),
-        if kind == "GROUP" { "0" } else { "\"$priority\"" },
-    );
+    let (name, priority) = (quote(block.token(1)), if kind == "GROUP" { "0" } else { "$PRIORITY" });
     calls.extend(read("notify").map(|program| Program {
-        shell_line: format!("({} {kind} {name} \"$state\" {priority})", program.shell_line),
+        definition: format!("{} {kind} {name} $STATE {priority}", program.definition),
         ..program
     }));
     calls

@@ -4,17 +4,12 @@
 use crate::{FileSource, OutputFile};
 use std::path::{Path, PathBuf};
 
-/// The check that every group needs. It also passes while the real keepalived is running.
-pub(super) const CHECK: &str = "needs::process:keepalived";
-/// The shell function with which generated scripts test the stand-in. Its pattern does not match the name itself.
-pub(super) const IS_STOPPED_FUNCTION: &str =
-    "is_stand_in_stopped() {\n\tpgrep -x '[k]eepalived' >/dev/null\n\t[ $? = 1 ]\n}\n";
 pub(super) const EXPLANATION: &str = "it seems to stop or query keepalived, so the groups need a stand-in process in \
-    keepalived's unit. `hearth migrate` installs it. After a plain import, copy keepalived/stand-in.conf to \
-    /etc/systemd/system/keepalived.service.d on each node, and enable that unit";
+    keepalived's unit. `hearth migrate` installs it. After a plain import, install keepalived/stand-in.conf as \
+    /etc/systemd/system/keepalived.service on each node, and enable that unit";
 
-const DROP_IN: &str = "\
-# A drop-in for keepalived.service. It replaces keepalived with a process that only waits to be stopped.
+const UNIT: &str = "\
+# keepalived.service, or a drop-in for it. It replaces keepalived with a process that only waits to be stopped.
 [Unit]
 Description=Stand-in for keepalived, which the groups of Hearth need
 ConditionFileNotEmpty=
@@ -29,17 +24,28 @@ ExecStart=
 ExecStart=/bin/sh /etc/ha.d/keepalived/stand-in
 ExecReload=
 ExecReload=/bin/true
+ExecStop=
+ExecStop=-/bin/sh /etc/ha.d/keepalived/stand-in stop
 ExecStopPost=/bin/rm -f /run/keepalived.pid
+
+[Install]
+# Purging keepalived's package removes the first link.
+WantedBy=multi-user.target default.target
 ";
 
 /// The most scripts that are searched for one command.
 const MAX_SEARCHED_SCRIPTS: usize = 20;
 const INTERPRETERS: [&str; 7] = ["sh", "bash", "dash", "python", "python2", "python3", "perl"];
+/// The programs and functions with which a script controls or finds a daemon.
+const CONTROL_WORDS: &str = "systemctl service invoke-rc.d rc-service start-stop-daemon supervisorctl monit docker podman kill \
+    killall killproc pkill pgrep pidof ps grep egrep awk";
+/// The commands whose arguments are a message. So are those of any command with `log` in its name.
+const MESSAGE_COMMANDS: &str = "echo printf print mail mailx wall";
 
-/// Returns the drop-in and the program of the stand-in.
+/// Returns the unit and the program of the stand-in.
 pub(super) fn files() -> [OutputFile; 2] {
     [
-        OutputFile::new("keepalived/stand-in.conf", DROP_IN.to_owned(), 0o644),
+        OutputFile::new("keepalived/stand-in.conf", UNIT.to_owned(), 0o644),
         OutputFile::new("keepalived/stand-in", include_str!("stand-in.sh").to_owned(), 0o755),
     ]
 }
@@ -81,22 +87,54 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|ch: char| !ch.is_alphanumeric() && !"/._-".contains(ch)).filter(|word| !word.is_empty())
 }
 
-/// Returns true if a script names keepalived's process, unit or pid file, other than in a comment or a message.
+/// Splits a line of shell into simple commands, without its comment. A command substitution is a command of its own, even
+/// between double quotes.
+fn split_commands(line: &str) -> Vec<String> {
+    let (mut commands, mut command, mut quote) = (Vec::new(), String::new(), None);
+    // The commands that a substitution has interrupted, each with its open quote and the character that resumes it.
+    let mut interrupted: Vec<(String, Option<char>, char)> = Vec::new();
+    for ch in line.chars() {
+        let opens = ch == '`' || (ch == '(' && command.ends_with('$'));
+        if let Some((outer, outer_quote, _)) = interrupted.pop_if(|(.., end)| *end == ch && quote.is_none()) {
+            commands.push(std::mem::replace(&mut command, outer));
+            quote = outer_quote;
+        } else if opens && quote != Some('\'') {
+            interrupted.push((std::mem::take(&mut command), quote.take(), if ch == '`' { ch } else { ')' }));
+        } else if quote.is_none() && ch == '#' && command.chars().next_back().is_none_or(char::is_whitespace) {
+            break;
+        } else if quote.is_none() && (";|&)".contains(ch) || (ch == '{' && !command.ends_with('$'))) {
+            commands.push(std::mem::take(&mut command));
+        } else {
+            let is_quote = "\"'".contains(ch) && !command.ends_with('\\');
+            quote = if quote == Some(ch) && is_quote { None } else { quote.or(is_quote.then_some(ch)) };
+            command.push(ch);
+        }
+    }
+    commands.into_iter().chain([command]).chain(interrupted.into_iter().map(|(outer, ..)| outer)).collect()
+}
+
+/// Returns true if a script names keepalived's process, unit or pid file, other than in a comment, a message or a sentence.
 fn mentions_daemon(script: &str) -> bool {
-    let lines = script.lines().filter(|line| !line.trim_start().starts_with('#'));
-    lines.flat_map(|line| line.split([';', '|', '&', '`', '(', '{'])).any(|command| {
+    let is_listed = |list: &str, word: &str| list.split(' ').any(|listed| Some(listed) == word.rsplit('/').next());
+    script.lines().flat_map(split_commands).any(|command| {
         // Brackets are dropped for the sake of `grep [k]eepalived`.
-        let command = command.split(" #").next().unwrap_or(command).replace(['[', ']'], "");
-        let mut words = words(&command).skip_while(|word| ["then", "else", "do"].contains(word)).peekable();
-        let is_message = words.peek().is_some_and(|first| ["echo", "printf", "logger", "log", "mail"].contains(first));
-        let is_daemon = |word: &str| {
-            let is_directory = word.starts_with('/') && !["bin/", "init.d/"].iter().any(|part| word.contains(part));
-            match word.rsplit('/').next() {
-                Some("keepalived") => !is_directory,
-                name => matches!(name, Some("keepalived.service" | "keepalived.pid")),
-            }
-        };
-        !is_message && words.any(is_daemon)
+        let command = command.replace(['[', ']'], "");
+        let words: Vec<&str> = words(&command).skip_while(|word| ["if", "then", "else", "do"].contains(word)).collect();
+        let program = words.first().and_then(|first| first.rsplit('/').next()).unwrap_or_default().to_lowercase();
+        let is_message = is_listed(MESSAGE_COMMANDS, &program) || program.contains("log");
+        // `NAME=keepalived` and `halt_unit keepalived` are too short for a sentence.
+        let is_short =
+            words.len() <= 3 && !command.split(['"', '\'']).skip(1).step_by(2).any(|text| text.contains(' '));
+        let is_control = is_short || words.iter().any(|word| is_listed(CONTROL_WORDS, word));
+
+        let is_daemon =
+            |word: &&str| match word.rsplit_once('/').map_or(("", *word), |(directory, name)| (directory, name)) {
+                (_, "keepalived.pid") => true,
+                ("", "keepalived" | "keepalived.service") => is_control,
+                (directory, "keepalived") => directory.ends_with("bin") || directory.ends_with("init.d"),
+                _ => false,
+            };
+        !is_message && words.iter().any(is_daemon)
     })
 }
 
@@ -112,6 +150,12 @@ mod tests {
             "kill $(cat /var/run/keepalived.pid)",
             "ps ax | grep '[k]eepalived' | xargs kill",
             "if ! up; then pkill keepalived; fi",
+            r#"echo "$(date) giving up" >>log && systemctl stop keepalived"#,
+            r#"logger "pid: $(pidof keepalived)""#,
+            r#"os.system("systemctl stop keepalived")"#,
+            r#"subprocess.run(["pkill", "keepalived"])"#,
+            "case $1 in down) halt_unit keepalived ;; esac",
+            "(sleep 1; killall keepalived) &",
         ] {
             assert!(mentions_daemon(script), "{script}");
         }
@@ -119,6 +163,14 @@ mod tests {
             "# systemctl stop keepalived",
             "exit 1 # keepalived will stop",
             "if x; then logger -t keepalived stopping; fi",
+            r#"echo "$(date +%T) [keepalived] is master; run systemctl stop keepalived to move" >>"$LOG""#,
+            "echo `date` keepalived is now backup >>/var/log/state",
+            r#"subject="keepalived on $HOST has changed its state""#,
+            r#"write_log keepalived "$1""#,
+            r#"notify_team "keepalived: $1""#,
+            r#"print("keepalived (vrrp) is master")"#,
+            "MASTER) /usr/bin/logger -t keepalived master ;;",
+            "The keepalived of this host is the master now",
             "cd /etc/keepalived; date >> /var/log/keepalived.log",
         ] {
             assert!(!mentions_daemon(script), "{script}");

@@ -1,15 +1,16 @@
 //! Translates `virtual_server` blocks into the format of ldirectord.cf, which can express their check timing and check
 //! ports.
 
-use super::KeepalivedNode;
 use super::resources::is_plain_argument;
-use crate::ImportVerdict;
+use super::{KeepalivedNode, local_servers, misc_check};
 use crate::blocks::Statement;
+use crate::{ImportVerdict, OutputFile};
 use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 
-const CHECK_KEYWORDS: [&str; 7] =
-    ["TCP_CHECK", "HTTP_GET", "SSL_GET", "SMTP_CHECK", "DNS_CHECK", "PING_CHECK", "UDP_CHECK"];
+pub(super) const CHECK_KEYWORDS: [&str; 8] =
+    ["MISC_CHECK", "TCP_CHECK", "HTTP_GET", "SSL_GET", "SMTP_CHECK", "DNS_CHECK", "PING_CHECK", "UDP_CHECK"];
+const SCHEDULERS: &str = "rr wrr lc wlc lblc lblcr sh mh dh fo ovf sed nq twos";
 
 /// One `virtual=` section of an ldirectord file.
 pub(super) struct VirtualServer<'a> {
@@ -17,24 +18,34 @@ pub(super) struct VirtualServer<'a> {
     /// The virtual IP, or `None` for a firewall mark.
     pub(super) address: Option<IpAddr>,
     pub(super) text: String,
+    /// The program of its `MISC_CHECK`s.
+    pub(super) script: Option<OutputFile>,
 }
 
 /// Parses `ADDRESS PORT`, starting at the token `index`. A missing port means 0.
-fn parse_endpoint(statement: &Statement, index: usize) -> Option<SocketAddr> {
+pub(super) fn endpoint_at(statement: &Statement, index: usize) -> Option<SocketAddr> {
     let port = match statement.token(index + 1) {
         "" => Some(0),
         text => text.parse().ok(),
     };
-    let endpoint = statement.token(index).parse().ok().zip(port).map(|(ip, port)| SocketAddr::new(ip, port));
+    statement.token(index).parse().ok().zip(port).map(|(ip, port)| SocketAddr::new(ip, port))
+}
+
+/// Parses an endpoint as [`endpoint_at`] does, and reports an invalid one.
+fn parse_endpoint(statement: &Statement, index: usize) -> Option<SocketAddr> {
+    let endpoint = endpoint_at(statement, index);
     if endpoint.is_none() {
         statement.add_finding(ImportVerdict::Impossible, "expected one IP address and a port");
     }
     endpoint
 }
 
-pub(super) fn read_virtual_servers(node: &KeepalivedNode) -> Vec<VirtualServer<'_>> {
+/// Returns the virtual servers of `node`, which is one of `nodes`, apart from those that only test the node itself.
+pub(super) fn read_virtual_servers<'a>(nodes: &[KeepalivedNode], node: &'a KeepalivedNode) -> Vec<VirtualServer<'a>> {
     let mut servers = Vec::new();
-    for statement in node.root.children_named("virtual_server").map(Statement::consume) {
+    let statements =
+        node.root.children_named("virtual_server").filter(|server| !local_servers::is_local(nodes, node, server));
+    for statement in statements.map(Statement::consume) {
         let services: Vec<(&Statement, usize)> = match statement.token(1) {
             "group" => {
                 let groups = node
@@ -53,7 +64,7 @@ pub(super) fn read_virtual_servers(node: &KeepalivedNode) -> Vec<VirtualServer<'
             );
         }
 
-        let body = section_body(statement);
+        let (body, script) = (section_body(statement), misc_check::render_script(node, statement));
         for (service_statement, index) in services {
             let (address, service, protocol) =
                 match (service_statement.token(index), service_statement.token(index + 1).parse::<u32>()) {
@@ -75,6 +86,7 @@ pub(super) fn read_virtual_servers(node: &KeepalivedNode) -> Vec<VirtualServer<'
                 statement,
                 address,
                 text: format!("virtual={service}\n\tprotocol={protocol}\n{body}"),
+                script: script.clone(),
             });
         }
     }
@@ -100,18 +112,18 @@ fn section_body(statement: &Statement) -> String {
         let weight = real_server.consume_value::<u16>("weight").unwrap_or(1);
         let _ =
             writeln!(text, "\treal={endpoint} {} {weight}", forwarding_method(real_server).unwrap_or(default_method));
-        checks.push((real_server, health_check_lines(real_server, endpoint.port())));
+        checks.push((real_server, health_check_lines(statement, real_server, endpoint.port())));
     }
 
     if let Some(endpoint) = statement.consume_last("sorry_server").and_then(|setting| parse_endpoint(setting, 1)) {
         let _ = writeln!(text, "\tfallback={endpoint} {default_method}");
     }
 
-    let scheduler = statement
-        .consume_last("lb_algo")
-        .or_else(|| statement.consume_last("lvs_sched"))
-        .map_or("wlc", |setting| setting.token(1));
-    let _ = writeln!(text, "\tscheduler={}", super::safe_file_name(scheduler));
+    let mut scheduler = statement.consume_last("lb_algo").or_else(|| statement.consume_last("lvs_sched"));
+    if let Some(unknown) = scheduler.take_if(|setting| !SCHEDULERS.split(' ').any(|name| name == setting.token(1))) {
+        unknown.add_finding(ImportVerdict::Same, "keepalived does not know this scheduler, and uses wlc");
+    }
+    let _ = writeln!(text, "\tscheduler={}", scheduler.map_or("wlc", |setting| setting.token(1)));
 
     if let Some(setting) = statement.consume_last("persistence_timeout") {
         let seconds =
@@ -145,7 +157,7 @@ fn section_body(statement: &Statement) -> String {
 }
 
 /// Returns the lines for the check of a real server.
-fn health_check_lines(real_server: &Statement, port: u16) -> String {
+fn health_check_lines(virtual_server: &Statement, real_server: &Statement, port: u16) -> String {
     let mut checks = real_server.children.iter().filter(|child| CHECK_KEYWORDS.contains(&child.keyword()));
     let Some(statement) = checks.next().map(Statement::consume) else { return "\tchecktype=on\n".to_owned() };
     checks.for_each(|other| {
@@ -153,6 +165,7 @@ fn health_check_lines(real_server: &Statement, port: u16) -> String {
     });
 
     let mut text = match statement.keyword() {
+        "MISC_CHECK" => return misc_check::check_lines(virtual_server, statement),
         "TCP_CHECK" | "UDP_CHECK" => "\tchecktype=connect\n".to_owned(),
         "PING_CHECK" => "\tchecktype=ping\n".to_owned(),
         "SMTP_CHECK" => "\tchecktype=negotiate\n\tservice=smtp\n".to_owned(),

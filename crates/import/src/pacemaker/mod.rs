@@ -121,7 +121,7 @@ pub fn translate(corosync: &Corosync, cib: &Cib<'_>, network: &NetworkLookup<'_>
     let cipher = totem.consume_last("crypto_cipher").or_else(|| totem.consume_last("secauth"));
     result.needs_encryption = cipher.is_some_and(|statement| !["none", "off"].contains(&statement.token(1)));
 
-    root.collect_findings(&explain_unused, &mut result.findings);
+    root.collect_findings(&|_, statement| explain_unused(statement), &mut result.findings);
     result.files = vec![
         OutputFile::new("ha.cf", ha_cf, 0o644),
         OutputFile::new("resources.crm", cib.crm_text(), 0o600),
@@ -196,6 +196,11 @@ fn takeover_settings(
         let text = "Corosync waits for all nodes when the cluster boots. Hearth will continue without the missing nodes \
                     after `initdead`";
         result.add_finding(ImportVerdict::Changed("wait-for-all"), text);
+    }
+    if is_pair && is_fenced {
+        let text = "the nodes take turns to fence, so that one survives a split. If the owner hangs but is not off, the failover \
+                    waits for one turn and one `deadtime`; see hearth-fencing(7)";
+        result.add_finding(ImportVerdict::Safer("fence-turn"), text);
     }
     if cib.is_fencing_enabled() && !is_fenced {
         let text =

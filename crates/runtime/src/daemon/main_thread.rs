@@ -502,7 +502,7 @@ fn build_agents(config: &Config, dirs: &Directories, addresses: &Arc<AddressAgen
 fn read_fence_timeouts(config: &Config, to_loop: &LoopSender) -> JoinHandle<()> {
     let (fencing, to_loop) = (config.cluster.fencing.clone(), to_loop.clone());
     tokio::spawn(async move {
-        if fencing.agent_timeout.is_some() {
+        if fencing.uses_recommendations() {
             to_loop.send_input(Input::FenceTimeouts(crate::fencing::timeouts::query_advised_timeouts(&fencing).await));
         }
     })

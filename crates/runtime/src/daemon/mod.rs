@@ -9,5 +9,5 @@ mod startup;
 mod supervise;
 
 pub use resolution::wait_for_names;
-pub use startup::run;
+pub use startup::{INHERITED_ATTRIBUTES_FILE, run};
 pub use supervise::supervise;

@@ -24,11 +24,15 @@ use crate::persistence::storage::{Storage, last_write_age};
 use crate::persistence::volatile::VolatileFiles;
 use crate::report::log::Log;
 use hearth_agents::process::become_subreaper;
+use hearth_control::{AttributeView, Request};
 use hearth_controller::{Controller, Start, StartError};
 use hearth_net::AddressAgent;
 use hearth_types::{Incarnation, NodeIdentity};
 use std::io;
 use std::sync::Arc;
+
+/// The file in the run directory in which `hearth migrate` passes the transient attributes of this node to an adopting daemon.
+pub const INHERITED_ATTRIBUTES_FILE: &str = "inherited-attributes.json";
 
 /// Runs the daemon until it shuts down cleanly, and returns the reason. The status reports `version` and `commit`.
 /// `adopt` is passed to the controller as [`Start::adopt`].
@@ -99,6 +103,9 @@ pub fn run(
         .map_err(system_error("addresses cannot be listed (netlink)"))?;
 
     let (to_loop, mailbox) = create_mailbox().map_err(system_error("cannot create the channel between threads"))?;
+    if adopt {
+        inherit_attributes(&dirs.run.join(INHERITED_ATTRIBUTES_FILE), &to_loop);
+    }
     let (to_main, from_loop) = tokio::sync::mpsc::unbounded_channel();
     let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
     realtime::set_helper_priority(realtime);
@@ -142,6 +149,19 @@ pub fn run(
     // Do not wait for blocking tasks. Scripts that are still running are not affected by this shutdown.
     runtime.shutdown_background();
     result
+}
+
+/// Sets the attributes that the old cluster manager had, and removes their file so that a later daemon does not set them again.
+fn inherit_attributes(path: &std::path::Path, to_loop: &crate::messages::LoopSender) {
+    let Ok(bytes) = std::fs::read(path) else { return };
+    let attributes = serde_json::from_slice::<Vec<AttributeView>>(&bytes)
+        .inspect_err(|error| tracing::warn!("{} is ignored: {error}", path.display()));
+    for AttributeView { of, name, value, .. } in attributes.into_iter().flatten() {
+        let request = Request::Attribute { of, name, value: Some(value), delay_ms: 0 };
+        // No client has this token, so the reply is dropped.
+        to_loop.send_input(hearth_controller::Input::Request { token: u64::MAX, request, by: "root".to_owned() });
+    }
+    let _ = std::fs::remove_file(path);
 }
 
 /// Creates the runtime of the main thread.

@@ -106,6 +106,10 @@ impl ScenarioSetup {
             "failure_timeout" => layout.timing.failure_timeout = Some(act::parse_duration(argument()?)?),
             "on_fail" => layout.failure_policy = parse_on_fail(argument()?)?,
             "fence_timeout" => layout.fence_timeout = act::parse_duration(argument()?)?,
+            "stonith_timeout" => {
+                (layout.fence_timeout, layout.derives_fence_turn) = (act::parse_duration(argument()?)?, true)
+            }
+            "fence_agents" => layout.fence_agents = parse_bool(argument()?)?,
             "alert" => layout.alerts = parse_bool(argument()?)?,
             "watchdog" => layout.watchdog = Some(act::parse_duration(argument()?)?),
             "late_watchdog" => layout.late_watchdog = parse_bool(argument()?)?,

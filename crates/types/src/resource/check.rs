@@ -5,6 +5,7 @@ mod hysteresis;
 pub use hysteresis::Hysteresis;
 
 use super::{ResourceKind, ResourceSpec};
+use crate::named_script::{SCRIPT_PREFIX, is_script_name};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -38,6 +39,8 @@ pub enum HealthCheck<'a> {
     Process(&'a str),
     /// This interface has a link.
     Carrier(&'a str),
+    /// The `script` lines of ha.cf with this name succeed.
+    Script(&'a str),
     /// A program exits with status 0.
     Command {
         /// The name or the full path of the program.
@@ -140,6 +143,13 @@ impl<'a> HealthCheck<'a> {
                 true => Err((format!("`{kind}:` takes one name"), "write process:haproxy or carrier:eth2".to_string())),
                 false if kind == "process" => Ok(HealthCheck::Process(name)),
                 false => Ok(HealthCheck::Carrier(name)),
+            };
+        }
+
+        if let Some(name) = first.strip_prefix(SCRIPT_PREFIX).filter(|name| name.parse::<u16>().is_err()) {
+            return match is_script_name(name) && rest.is_empty() {
+                true => Ok(HealthCheck::Script(name)),
+                false => Err(("`script:` takes one name".to_string(), "write its arguments in ha.cf".to_string())),
             };
         }
 
@@ -247,6 +257,7 @@ mod tests {
         );
         assert_eq!(parse_and_format("process:haproxy"), Ok("Process(\"haproxy\")".into()));
         assert_eq!(parse_and_format("carrier:eth2"), Ok("Carrier(\"eth2\")".into()));
+        assert_eq!(parse_and_format("script:proxy"), Ok("Script(\"proxy\")".into()));
         assert_eq!(parse_and_format("process:80"), Ok(format!("Connect({})", server("process", 80))));
         assert_eq!(parse_and_format("/srv/bin/ask"), Ok("Command { program: \"/srv/bin/ask\", args: [] }".into()));
     }

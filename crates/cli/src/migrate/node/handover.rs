@@ -3,13 +3,12 @@
 //!
 //! Virtual servers need no step. Both programs leave existing entries of the kernel's table in place when they start.
 
-use super::{files, system};
+use super::{files, hearthd, system};
 use hearth_config::{Config, Environment};
 use hearth_runtime::NetworkSnapshot;
 use hearth_runtime::files::LocalEnvironment;
 use hearth_types::{GroupSpec, ResourceSpec};
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 /// The directory in which `IProute` and `IPrule` record which resources need an object.
 const CLAIMS_DIR: &str = "/run/resource-agents/hearth-claims";
@@ -124,18 +123,8 @@ fn remove_objects(group: &GroupSpec, kept: &[RoutingObject]) {
 
 /// Calls the hooks of a group with `BACKUP`, or this node would still act as MASTER beside the next owner.
 fn notify_backup(config: &Config, group: &GroupSpec) {
-    let name = config.names.get(&group.id).cloned().unwrap_or_else(|| group.id.to_string());
-    for hook in config.hooks.get(&group.id).into_iter().flatten() {
-        // The shell also runs a hook without `#!`, as hearthd does.
-        let mut command = Command::new("/bin/sh");
-        command.args(["-c", r#"exec "$0" "$@""#]).arg(&hook.program);
-        command.args(&hook.args).args(["INSTANCE", &name, "BACKUP", "0"]).env("PATH", system::SEARCH_PATH);
-        let Ok(mut child) = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn() else {
-            continue;
-        };
-        if !system::wait_until(hook.timeout, || !matches!(child.try_wait(), Ok(None))) {
-            let _ = (child.kill(), child.wait());
-        }
+    if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        runtime.block_on(hearth_runtime::notify_backup(config, &hearthd::directories(), &group.id));
     }
 }
 

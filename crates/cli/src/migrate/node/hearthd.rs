@@ -6,6 +6,7 @@ use crate::migrate::protocol::MigrationStep;
 use anyhow::Context;
 use hearth_config::Config;
 use hearth_control::{Reply, Request, Status};
+use hearth_runtime::Directories;
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use std::collections::BTreeMap;
 use std::os::unix::net::UnixStream;
@@ -35,16 +36,15 @@ fn marker_path() -> PathBuf {
     Path::new(RUN_DIR).join(hearth_runtime::UNFINISHED_MIGRATION_FILE)
 }
 
+pub(super) fn directories() -> Directories {
+    Directories { config: files::CONFIG_DIR.into(), state: files::STATE_DIR.into(), run: RUN_DIR.into() }
+}
+
 /// Runs every node check once, and returns those that fail.
 pub(super) fn run_checks(config: &Config) -> anyhow::Result<BTreeMap<String, String>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let directories = hearth_runtime::Directories {
-        config: files::CONFIG_DIR.into(),
-        state: files::STATE_DIR.into(),
-        run: RUN_DIR.into(),
-    };
     let checks = config.model.graph.checks().values().flatten().collect();
-    Ok(runtime.block_on(hearth_runtime::try_checks(checks, config, &directories)))
+    Ok(runtime.block_on(hearth_runtime::try_checks(checks, config, &directories())))
 }
 
 /// Lets hearthd start at boot, so that the service returns even if the migration is never finished.

@@ -8,6 +8,7 @@ mod hearthd;
 mod labels;
 mod old_manager;
 mod owners;
+mod packages;
 mod site_scripts;
 mod stand_in;
 mod system;
@@ -240,10 +241,18 @@ impl MigrationHelper<'_> {
             }
             HelperRequest::StopUnit(index) => {
                 let unit = self.config_and_manager()?.1.units().get(index).context("there is no such unit")?;
+                if old_manager::is_running(OldManager::Pacemaker) {
+                    agent_state::pass_to_hearth()?;
+                }
                 system::run_program(&["systemctl", "stop", unit])?;
             }
             HelperRequest::Adopt => self.adopt()?,
-            HelperRequest::Finish => hearthd::finish_migration(self.socket)?,
+            HelperRequest::Finish => {
+                if let (config, OldManager::Heartbeat | OldManager::Pacemaker) = self.config_and_manager()? {
+                    packages::keep_agents(config);
+                }
+                hearthd::finish_migration(self.socket)?
+            }
             HelperRequest::BeginUndo => hearthd::inhibit_hearthd()?,
             HelperRequest::HearthMaintenance => hearthd::begin_maintenance(self.socket)?,
             HelperRequest::KillHearthd => self.leave()?,

@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// The maximum time for all nodes to join Pacemaker.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
+/// The command that waits until Pacemaker has nothing left to do.
+const SETTLE_COMMAND: [&str; 4] = ["crm_resource", "--wait", "--timeout", "120s"];
 /// The temporary keepalived.conf that an undo uses.
 const UNDO_CONF_PATH: &str = "/run/hearth-migration.conf";
 
@@ -120,12 +122,13 @@ pub(super) fn set_maintenance(is_on: bool, config: &Config) -> anyhow::Result<()
     if is_on {
         system::run_program(&[&property[..], &["--update", "true"]].concat())?;
     } else if system::wait_until(JOIN_TIMEOUT, || have_all_nodes_joined(config.cluster.nodes.len())) {
+        system::run_program(&SETTLE_COMMAND)?;
         agent_state::restore()?;
     } else {
         bail!("not all nodes have joined Pacemaker, which stays in maintenance mode");
     }
 
-    system::run_program(&["crm_resource", "--wait", "--timeout", "120s"])?;
+    system::run_program(&SETTLE_COMMAND)?;
     if is_on || config.model.graph.is_in_maintenance() {
         return Ok(());
     }
@@ -140,6 +143,7 @@ fn have_all_nodes_joined(nodes: usize) -> bool {
 /// Starts the old manager again in such a way that it keeps the resources that are running on this node.
 pub(super) fn start_old_manager(from: OldManager) -> anyhow::Result<()> {
     from.units().iter().try_for_each(|unit| files::remove_if_exists(&files::drop_in_path(unit)))?;
+    stand_in::remove_unit()?;
     system::run_program(&["systemctl", "daemon-reload"])?;
     let start = || system::run_program(&[&["systemctl", "start"], from.units()].concat()).map(drop);
     if from != OldManager::Keepalived {

@@ -11,6 +11,9 @@ const GENERATED_DROP_IN: &str = "keepalived/stand-in.conf";
 /// The environment variable that distinguishes the stand-in from the old manager, whose name it has.
 pub(super) const MARKER_VARIABLE: &str = "HEARTH_STAND_IN=1";
 const UNIT: &str = OldManager::Keepalived.units()[0];
+/// The unit file that keeps the stand-in working after keepalived's package has been removed.
+const OWN_UNIT_PATH: &str = "/etc/systemd/system/keepalived.service";
+const OWN_UNIT_HEADER: &str = "# Written by `hearth migrate`.\n";
 
 /// Returns the drop-in that makes keepalived's unit run the stand-in, or `None` if the configuration needs none.
 pub(super) fn drop_in() -> anyhow::Result<Option<String>> {
@@ -32,8 +35,21 @@ pub(super) fn start() -> anyhow::Result<()> {
     // Until systemd has noticed the death of keepalived, a start would do nothing.
     system::wait_until(Duration::from_secs(10), || is_running(OldManager::Keepalived) || !system::is_unit_active(UNIT));
     files::write_file(&files::drop_in_path(UNIT), &text, 0o644)?;
+    if Path::new(OWN_UNIT_PATH).symlink_metadata().is_err() {
+        files::write_file(Path::new(OWN_UNIT_PATH), &format!("{OWN_UNIT_HEADER}{text}"), 0o644)?;
+        system::run_program(&["systemctl", "reenable", UNIT])?;
+    }
     system::run_program(&["systemctl", "daemon-reload"])?;
     system::run_program(&["systemctl", "start", UNIT]).map(drop)
+}
+
+/// Removes the unit file that [`start`] has written, so that the one in keepalived's package applies again.
+pub(super) fn remove_unit() -> anyhow::Result<()> {
+    if !std::fs::read(OWN_UNIT_PATH).is_ok_and(|text| text.starts_with(OWN_UNIT_HEADER.as_bytes())) {
+        return Ok(());
+    }
+    files::remove_if_exists(Path::new(OWN_UNIT_PATH))?;
+    system::run_program(&["systemctl", "reenable", UNIT]).map(drop)
 }
 
 /// Stops the stand-in, but not the services that keepalived's scripts have left in the unit's control group.

@@ -402,6 +402,12 @@ impl Connectivity {
         unservable
     }
 
+    /// Returns true if the interface of a virtual IP has no carrier, or one that has not settled yet.
+    pub(crate) fn is_unsettled(&self, now: Timestamp, resource: &ResourceId) -> bool {
+        let mut interfaces = self.address_interfaces.interfaces().filter(|(_, resources)| resources.contains(resource));
+        interfaces.any(|(interface, _)| self.port(interface).is_some_and(|port| !Self::is_carrier_settled(port, now)))
+    }
+
     /// Returns the virtual IPs whose interface has been without carrier for `duration`. They must be withdrawn.
     pub(crate) fn addresses_without_carrier(&self, now: Timestamp, duration: Duration) -> BTreeSet<ResourceId> {
         if self.ports.values().all(|port| port.carrier != Carrier::Down) {

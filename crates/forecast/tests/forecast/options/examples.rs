@@ -80,7 +80,9 @@ pub fn example_for(row: &OptionRow) -> Option<(&'static str, String)> {
         (OptionContext::Property, "default-action-timeout", _) => ("77", plain),
         (OptionContext::Property, "placement-strategy", "default") => ("", capacities("placement-strategy=minimal")),
         (OptionContext::Property, "placement-strategy", _) => ("", capacities("")),
-        (OptionContext::Property, "stonith-action" | "stonith-timeout", _) => ("77", with(FENCE_DEVICE)),
+        (OptionContext::Property, "stonith-action" | "stonith-timeout" | "priority-fencing-delay", _) => {
+            ("77", with(FENCE_DEVICE))
+        }
         (OptionContext::Node, "standby" | "maintenance", _) => ("true", plain),
         (OptionContext::Location, "role", "Promoted") => ("", format!("{X}\nms c x\nlocation l c {{}} -inf: a")),
         (OptionContext::Location, "role", _) => ("", format!("{X}\nms c x\nlocation l c role=Promoted {{}} -inf: a")),

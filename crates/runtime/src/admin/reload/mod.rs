@@ -470,6 +470,7 @@ pub(crate) fn describe_changes(old: &Config, new: &Config, review: &ConfigReview
         ("realtime and rtprio", (before.realtime, before.rtprio) != (after.realtime, after.rtprio)),
         ("log", before.logging != after.logging),
         ("alerts", before.alerts != after.alerts),
+        ("scripts", old.scripts != new.scripts),
         ("env, for operations that start from now on", before.env != after.env),
     ];
     let settings = settings.into_iter().filter(|(_, differs)| *differs);

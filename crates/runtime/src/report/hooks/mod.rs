@@ -7,14 +7,15 @@
 
 mod store;
 
+use crate::config::setup::{Directories, script_settings};
 use crate::messages::LoopSender;
 use crate::os::clock;
-use hearth_agents::process::GroupLeader;
+use hearth_agents::process::{GroupLeader, OnSpawn, run_program};
 use hearth_agents::script::Scripts;
-use hearth_config::Config;
+use hearth_config::{Config, Hook};
 use hearth_controller::{HookNotification, HookState, Input};
 use hearth_duties::hooks::{HookChange, HookEntry, HookTable};
-use hearth_types::{ResourceId, Timestamp};
+use hearth_types::{GroupId, ResourceId, Timestamp};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
@@ -28,10 +29,8 @@ const MAX_QUEUED_CHANGES: usize = 4096;
 /// How long the daemon waits for the last calls when it exits.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The environment variables with which hook programs are called.
-type HookEnvironment = Vec<(OsString, OsString)>;
-/// A change for the hook worker, with the new environment if the configuration was reloaded.
-type HookMessage = (HookChange, Option<HookEnvironment>);
+/// A change for the hook worker, with the new settings if the configuration was reloaded.
+type HookMessage = (HookChange, Option<Box<Scripts>>);
 
 /// The handle of the task that calls the hooks.
 pub(crate) struct Hooks {
@@ -41,22 +40,17 @@ pub(crate) struct Hooks {
 
 impl Hooks {
     /// Starts the worker, which resumes from the state that the previous daemon saved.
-    pub(crate) fn start(
-        dirs: &crate::config::setup::Directories,
-        config: &Config,
-        scripts: &Scripts,
-        to_loop: LoopSender,
-    ) -> Hooks {
+    pub(crate) fn start(dirs: &Directories, config: &Config, scripts: &Scripts, to_loop: LoopSender) -> Hooks {
         let (store, table, call) = HookStore::open(dirs, HookEntry::from_config(config));
         let (changes, received) = mpsc::unbounded_channel();
-        let worker = HookWorker { table, store, environment: hook_environment(scripts), to_loop };
+        let worker = HookWorker { table, store, scripts: scripts.clone(), to_loop };
         Hooks { changes, worker: tokio::spawn(worker.run(call, received)) }
     }
 
     /// Switches to the hooks of a reloaded configuration. Must be called before the controller receives that
     /// configuration.
     pub(crate) fn reconfigure(&self, config: &Config, scripts: &Scripts) {
-        self.send(HookChange::Configured(HookEntry::from_config(config)), Some(hook_environment(scripts)));
+        self.send(HookChange::Configured(HookEntry::from_config(config)), Some(Box::new(scripts.clone())));
     }
 
     pub(crate) fn notify(&self, change: HookNotification) {
@@ -77,20 +71,41 @@ impl Hooks {
         }
     }
 
-    fn send(&self, change: HookChange, environment: Option<HookEnvironment>) {
+    fn send(&self, change: HookChange, scripts: Option<Box<Scripts>>) {
         // The send cannot fail, because the worker exits only after the sender has been dropped.
-        let _ = self.changes.send((change, environment));
+        let _ = self.changes.send((change, scripts));
     }
 }
 
-fn hook_environment(scripts: &Scripts) -> HookEnvironment {
-    scripts.base_environment().into_iter().map(|(name, value)| (name.into(), value)).collect()
+/// Calls a hook once. `on_spawn` receives the process of a program, but not that of a named script, which has no time limit.
+async fn run_hook(
+    scripts: &Scripts,
+    hook: &Hook,
+    (group, state, priority): (&str, HookState, usize),
+    on_spawn: OnSpawn<'_>,
+) -> anyhow::Result<()> {
+    if let Some(name) = hook.script_name() {
+        hearth_agents::named_script::run_hook(scripts, name, (state.as_str(), priority), hook.timeout).await;
+        return Ok(());
+    }
+    let standard_args = ["INSTANCE", group, state.as_str(), &priority.to_string()].map(OsString::from);
+    let args = hook.args.iter().map(OsString::from).chain(standard_args).collect();
+    let environment = scripts.base_environment().into_iter().map(|(name, value)| (name.into(), value)).collect();
+    run_program(Path::new(&hook.program), args, environment, hook.timeout, on_spawn).await.map(drop)
+}
+
+/// Calls the hooks of a group with `BACKUP`, for a node on which no daemon is running. Their failures are ignored.
+pub async fn notify_backup(config: &Config, dirs: &Directories, group: &GroupId) {
+    let scripts = script_settings(config, dirs);
+    for hook in config.hooks.get(group).into_iter().flatten() {
+        let _ = run_hook(&scripts, hook, (config.group_label(group), HookState::Backup, 0), &mut drop).await;
+    }
 }
 
 struct HookWorker {
     table: HookTable,
     store: HookStore,
-    environment: HookEnvironment,
+    scripts: Scripts,
     to_loop: LoopSender,
 }
 
@@ -125,16 +140,16 @@ impl HookWorker {
         self.store.close().await;
     }
 
-    fn apply_change(&mut self, (change, environment): HookMessage) {
+    fn apply_change(&mut self, (change, scripts): HookMessage) {
         // Save the table explicitly after an adoption. An adoption causes no hook call, which is what normally saves
         // it.
         let is_adoption = matches!(&change, HookChange::State(change) if change.is_adopted);
         self.table.apply_change(change);
-        if is_adoption || environment.is_some() {
+        if is_adoption || scripts.is_some() {
             self.store.save(&self.table, None);
         }
-        if let Some(environment) = environment {
-            self.environment = environment;
+        if let Some(scripts) = scripts {
+            self.scripts = *scripts;
             self.watch_groups_of_removed_hooks();
         }
     }
@@ -158,25 +173,22 @@ impl HookWorker {
         }
     }
 
-    async fn call_hook(&mut self, entry: &HookEntry, state: HookState) -> anyhow::Result<String> {
+    async fn call_hook(&mut self, entry: &HookEntry, state: HookState) -> anyhow::Result<()> {
         let hook = &entry.hook;
-        if entry.is_removed && !Path::new(&hook.program).exists() {
+        if entry.is_removed && hook.script_name().is_none() && !Path::new(&hook.program).exists() {
             tracing::info!(
                 "the removed hook {} is not called for {} STOP: its program is gone",
                 hook.program,
                 entry.name
             );
-            return Ok(String::new());
+            return Ok(());
         }
 
-        let standard_args = ["INSTANCE", &entry.name, state.as_str(), &entry.priority.to_string()].map(OsString::from);
-        let args = hook.args.iter().map(OsString::from).chain(standard_args).collect();
-        let (program, environment) = (Path::new(&hook.program), self.environment.clone());
         let deadline = clock::now() + hook.timeout;
         let mut save_call = |GroupLeader { pid, start_time }| {
             self.store.save(&self.table, Some(RunningCall { pid, started: start_time, deadline }))
         };
-        hearth_agents::process::run_program(program, args, environment, hook.timeout, &mut save_call).await
+        run_hook(&self.scripts, hook, (&entry.name, state, entry.priority), &mut save_call).await
     }
 
     fn report_failure(&self, entry: &HookEntry, state: HookState, reason: &str, retry_after: Option<Duration>) {

@@ -86,7 +86,9 @@ pub fn find_unready_resources(
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
         return BTreeMap::new();
     };
-    let (host, scripts) = (HostFacts::read(config, |_| true), system.scripts().clone().with_env(&config.cluster.env));
+    let host = HostFacts::read(config, |_| true);
+    let mut scripts = system.scripts().clone().with_env(&config.cluster.env);
+    scripts.named = crate::config::setup::named_scripts(config);
     let (missing, mut failures) = (missing_agents(config, system), BTreeMap::new());
     let tests = async {
         let members =

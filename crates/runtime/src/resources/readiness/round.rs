@@ -67,7 +67,11 @@ impl Round<'_> {
 
         let context = ReadinessContext { follows_script: group.resources.iter().any(is_service), ..self.context };
         for hook in config.hooks.get(&group.id).into_iter().flatten() {
-            let outcome = context.test_program(&hook.program).map(|()| "its program is installed");
+            let outcome = match hook.script_name() {
+                Some(name) => context.test_named_script(name),
+                None => context.test_program(&hook.program),
+            };
+            let outcome = outcome.map(|()| "its program is installed");
             tests.push(ReadinessTest::new(&format!("notify::{}", hook.program), outcome));
         }
         for token in config.readiness_tests.get(&group.id).into_iter().flatten() {

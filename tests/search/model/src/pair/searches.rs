@@ -111,7 +111,7 @@ pub fn covered_fault_searches() -> Vec<(PairModel, &'static [&'static str])> {
         (unfenced_search(), &["unfenced", "resigned"]),
         (with_unequal_timers(unfenced_search()), &["unfenced"]),
         (with_unequal_timers(disk_lock_search(Protection::DiskLock, ResourceKind::Address)), &["tiebreaker"]),
-        (one_survivor_search(), &["fenced", "second node fences"]),
+        (one_survivor_search(), &["fenced", "second node fences", "fence after off report"]),
     ]
 }
 
@@ -162,6 +162,7 @@ pub fn safeguard_searches() -> Vec<PairModel> {
         without(disk_lock_search(Protection::DiskLockAndWatchdog, ResourceKind::FileSystem), Safeguard::WaitForReset),
         without(disk_lock_search(Protection::DiskLock, ResourceKind::Address), Safeguard::PersistentLock),
         without(one_survivor_search(), Safeguard::RetriesTakeTurns),
+        without(one_survivor_search(), Safeguard::PacketCancelsOffReport),
         without(with_unequal_timers(unfenced_search()), Safeguard::LongestDeadtime),
         without(
             with_unequal_timers(disk_lock_search(Protection::DiskLock, ResourceKind::Address)),
@@ -191,7 +192,7 @@ impl Model for PairModel {
             Property::always(SAFETY_PROPERTY_NAME, |world: &PairModel, state: &PairState| {
                 match world.safety_property {
                     SafetyProperty::OneOwner => !state.nodes.iter().all(|node| node.serves(world.resource)),
-                    SafetyProperty::OneSurvives => state.nodes.iter().any(|node| node.fence_command.is_none()),
+                    SafetyProperty::OneSurvives => !state.has_fence_race(),
                 }
             }),
             Property::sometimes("fenced", |world: &PairModel, state| world.grants_permit(state, PermitKind::Fenced)),
@@ -212,6 +213,9 @@ impl Model for PairModel {
             }),
             Property::sometimes("lost again", |_, state| {
                 takeover_situation(state, 0) == Some(TakeoverSituation::LostAgain)
+            }),
+            Property::sometimes("fence after off report", |_, state: &PairState| {
+                state.nodes.iter().any(|node| node.fence_command.is_some_and(|command| command.follows_off_report))
             }),
             Property::sometimes("second node fences", |world: &PairModel, state: &PairState| {
                 state.nodes[1].fence_command.is_some()

@@ -66,6 +66,8 @@ pub struct DaemonMemory {
     pub host_reply_ticks: u8,
     pub peer_has_released: bool,
     pub peer_is_fenced: bool,
+    /// True if the fence device has reported the peer as off since the peer's last packet.
+    pub peer_is_reported_off: bool,
     /// True if the daemon's last fence command has failed.
     pub is_retrying: bool,
     /// The ticks for which the tiebreaker has favoured this node.
@@ -82,6 +84,10 @@ pub struct FenceCommand {
     pub is_outdated: bool,
     /// True if the nodes have been in contact since the command was sent.
     pub has_seen_contact: bool,
+    /// True if the command was sent outside a time slot, because the device had reported the peer as off.
+    pub follows_off_report: bool,
+    /// True if the sender has lost power since it sent the command.
+    pub has_lost_sender: bool,
 }
 
 /// The state of one node of the pair.
@@ -130,11 +136,19 @@ impl Node {
 
     pub fn switch_off(&mut self) {
         self.kill_daemon();
-        *self = Node { saved: self.saved, fence_command: self.fence_command, ..Node::default() };
+        let fence_command = self.fence_command.map(|command| FenceCommand { has_lost_sender: true, ..command });
+        *self = Node { saved: self.saved, fence_command, ..Node::default() };
     }
 }
 
 impl PairState {
+    /// Returns true if two fence commands are under way. The command of a node that was reported as off does not count, because
+    /// that node has not survived anyway.
+    pub fn has_fence_race(&self) -> bool {
+        let [Some(first), Some(second)] = self.nodes.map(|node| node.fence_command) else { return false };
+        !(first.follows_off_report && second.has_lost_sender || second.follows_off_report && first.has_lost_sender)
+    }
+
     /// Returns two new nodes that are off.
     pub fn both_off() -> PairState {
         PairState { nodes: [Node::default(); 2], lock_holder: None, node_without_ping: None }

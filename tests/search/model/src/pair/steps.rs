@@ -32,6 +32,8 @@ pub enum Step {
     TakeOver(usize),
     /// The node continues without its peer before it has written the disk lock.
     TakeOverWithoutLock(usize),
+    /// The node's fence device reports that the peer is off.
+    ReportOff(usize),
     Fence(usize),
     FenceSucceeds(usize),
     FenceFails(usize),
@@ -131,7 +133,11 @@ impl PairModel {
                 add(state.lock_holder != Some(1 - node), Step::TakeOver(node));
                 add(self.allows_fault(Fault::LateLock), Step::TakeOverWithoutLock(node));
             }
-            Some(TakeoverDecision::Fence) => add(self.can_fence(state, node), Step::Fence(node)),
+            Some(TakeoverDecision::Fence) => {
+                add(self.can_fence(state, node), Step::Fence(node));
+                let uses_slots = self.safety_property == SafetyProperty::OneSurvives;
+                add(uses_slots && state.nodes[1 - node].power == RunState::Off, Step::ReportOff(node));
+            }
             Some(TakeoverDecision::Wait { .. }) | None => {}
         }
     }
@@ -143,7 +149,8 @@ impl PairModel {
         }
 
         let has_flapped = peer.fence_command.is_some_and(|command| command.has_seen_contact);
-        let is_scheduled = || local.daemon.is_retrying || self.is_in_fence_slot(state, node);
+        let is_scheduled =
+            || local.daemon.is_retrying || local.daemon.peer_is_reported_off || self.is_in_fence_slot(state, node);
         let has_had_contact = local.daemon.has_had_contact || self.allows_fault(Fault::RestartInSplit);
         let is_flap_allowed = !has_flapped || self.allows_fault(Fault::FlapDuringFence);
         self.safety_property == SafetyProperty::OneOwner || (is_scheduled() && has_had_contact && is_flap_allowed)
@@ -184,7 +191,11 @@ impl PairModel {
                 state.lock_holder = self.uses_disk_lock().then_some(node);
             }
             Step::TakeOverWithoutLock(node) => self.take_over(&mut state, node),
-            Step::Fence(node) => nodes[node].fence_command = Some(FenceCommand::default()),
+            Step::ReportOff(node) => nodes[node].daemon.peer_is_reported_off = true,
+            Step::Fence(node) => {
+                let follows_off_report = nodes[node].daemon.peer_is_reported_off;
+                nodes[node].fence_command = Some(FenceCommand { follows_off_report, ..FenceCommand::default() })
+            }
             Step::FenceFails(node) => {
                 nodes[node].fence_command = None;
                 nodes[node].daemon.is_retrying = !self.enforces(Safeguard::RetriesTakeTurns);

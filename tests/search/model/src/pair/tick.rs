@@ -105,6 +105,7 @@ impl PairModel {
         local.daemon.peer_silence = 0;
         local.daemon.is_retrying = false;
         local.daemon.peer_is_fenced &= !self.enforces(Safeguard::PacketCancelsFence);
+        local.daemon.peer_is_reported_off &= !self.enforces(Safeguard::PacketCancelsOffReport);
         local.daemon.peer_has_released = false;
 
         if let Some(command) = &mut local.fence_command {

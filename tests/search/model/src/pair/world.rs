@@ -34,7 +34,7 @@ pub enum SafetyProperty {
     /// The resource is never in use on both nodes. When this property is checked, fence commands may be sent and
     /// executed at any time.
     OneOwner,
-    /// Two fence commands are never under way at once.
+    /// Two nodes that are on never have fence commands under way at once.
     OneSurvives,
 }
 
@@ -102,6 +102,8 @@ pub enum Safeguard {
     PersistentLock,
     /// R-PAIR-2: the retry of a failed fence command also waits for the node's fencing time slot.
     RetriesTakeTurns,
+    /// R-PAIR-2: a packet of the peer cancels the report that it is off.
+    PacketCancelsOffReport,
     /// R-LEASE-14: a takeover waits for the longer of the two deadtimes.
     LongestDeadtime,
 }
