@@ -107,8 +107,8 @@ class Client:
             self.threads.append(threading.Thread(target=requester.run, args=(self.is_finished,), daemon=True))
             self.inside.submit(self.threads[-1].start).result()
 
-    def serve_power_switch(self, switch: Callable[[str, str], None]) -> None:
-        """Passes the action and the node of each request of guest/power-switch to `switch`, and then confirms it."""
+    def serve_power_switch(self, switch: Callable[[str, str], str]) -> None:
+        """Passes the action and the node of each request of a fence device to `switch`, and responds with its result."""
         self.listener = listener = self.inside.submit(socket.create_server, ("", POWER_SWITCH_PORT)).result()
 
         def serve() -> None:
@@ -118,9 +118,7 @@ class Client:
                     with connection:
                         connection.settimeout(RESPONSE_TIMEOUT)
                         action, _, node = connection.recv(100).decode().strip().partition(" ")
-                        if node:
-                            switch(action, node)
-                        connection.sendall(b"done\n")
+                        connection.sendall(f"{switch(action, node) if node else 'ready'}\n".encode())
                 except OSError:
                     pass
 

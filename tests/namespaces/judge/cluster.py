@@ -131,14 +131,16 @@ class Cluster:
                 self.serial.reset(self.hosts.index(host))
         self.set_lit(host, False)
 
-    def switch_power(self, action: str, name: str) -> None:
+    def switch_power(self, action: str, name: str) -> str:
+        """Carries out an action of the power switch, and returns `on` or `off`."""
         self.log(f"  power of {name}: {action}")
         host = next(host for host in self.hosts if host.name == name)
-        if action != "on":
+        if action not in ("on", "status"):
             self.cut_power(host)
-        if action != "off" and host.has_power_cord and not host.process and not host.is_booting:
+        if action not in ("off", "status") and host.has_power_cord and not host.process and not host.is_booting:
             host.is_booting = True
             self.tasks.append(self.background.submit(self.boot, host))
+        return "on" if host.process or host.is_booting else "off"
 
     def processor_wait(self) -> float:
         return sum(host.processor_wait() for host in self.hosts)
@@ -225,7 +227,7 @@ class Cluster:
         self.background.shutdown()
         if self.report:
             (self.logs / "report").write_text(self.report)
-        for name in ("ha.cf", "haresources"):
+        for name in ("ha.cf", "haresources", "resources.crm"):
             if (path := self.hosts[0].disk.path(f"/etc/ha.d/{name}")).exists():
                 shutil.copy(path, self.logs)
         for host in self.hosts:

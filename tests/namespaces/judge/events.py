@@ -142,11 +142,14 @@ class Events:
                 for host in cluster.hosts:
                     host.install_hearth()
                     require(host.shell("systemctl daemon-reload"))
-                cluster.check_files()
+                if cluster.hosts[0].disk.path("/etc/ha.d/ha.cf").exists():
+                    cluster.check_files()
+                cluster.mutate(cluster)
             logins = [f"LOGIN_{host.name}={' '.join(host.login_command())}" for host in cluster.hosts]
             command = ["env", f"HEARTH_SSH={GUEST / 'ssh'}", *logins, str(PROGRAMS / "hearth"), "migrate", "--yes"]
             try:
-                result = run(*command, *["--undo"] * is_undo, *self.names)
+                option = "--undo" if is_undo else f"--accept={','.join(cluster.manager.excuses)}"
+                result = run(*command, option, *self.names)
             except LabError:
                 cluster.observation.harms.add("hearth migrate did not finish")
                 return
@@ -161,11 +164,37 @@ class Events:
         name = "the migration is undone" if is_undo else "the cluster is migrated"
         return Event(name, play, self.timing.start + self.timing.rejoin, kind="undo" if is_undo else "migrate")
 
+    def hang(self, node: int) -> Event:
+        """Freezes a node and darkens its links, but leaves its power on."""
+
+        def play(cluster: Cluster) -> None:
+            host = cluster.hosts[node]
+            host.has_power_cord = False
+            (host.cgroup / "cgroup.freeze").write_text("1")
+            host.pulled = set(range(len(host.addresses)))
+            cluster.update_carriers()
+
+        return self.fault(f"{self.names[node]} hangs", play, (node,), "hang")
+
+    def remove_old_manager(self) -> Event:
+        """Removes the old manager's package and all that only it needs. In the old manager's run, nothing happens."""
+
+        def play(cluster: Cluster) -> None:
+            # Reading the package lists would take most of the time.
+            apt = "DEBIAN_FRONTEND=noninteractive apt-get -y -o Dir::Etc::SourceList=- -o Dir::Etc::SourceParts=-"
+            for host in reversed(cluster.hosts) if cluster.is_hearth else []:
+                require(host.shell(f"{apt} autoremove --purge {cluster.manager.name} >/var/log/removal 2>&1"))
+
+        return Event("the old manager is removed", play, self.timing.rejoin, kind="remove")
+
     def fault(self, name: str, play: Callable[[Cluster], None], nodes: tuple[int, ...], kind: str) -> Event:
         return Event(name, play, self.timing.takeover, nodes, self.timing.jitter, kind)
 
-    def classic_scenes(self) -> dict[str, list[Event]]:
-        """Returns the classic tests of a pair, on the owner and on the backup node, and the migrations."""
+    def removal_scene(self) -> list[Event]:
+        return [self.start_old_manager(), self.migrate(), self.remove_old_manager(), self.cut_power(0)]
+
+    def fault_scenes(self) -> dict[str, list[Event]]:
+        """Returns the classic faults of the owner and of the backup node, each with its repair."""
         scenes = {}
         for node, role in enumerate(("owner", "backup")):
             scenes[f"stop-{role}"] = [self.stop_manager(node), self.start_manager(node)]
@@ -175,7 +204,12 @@ class Events:
             scenes[f"isolate-{role}"] = [self.pull_cables(node, are_all=True), self.reconnect(node)]
             scenes[f"kill-{role}"] = [self.kill_manager(node), self.start_manager(node)]
             scenes[f"blackout-{role}"] = [self.cut_power(0, 1), self.boot(node, is_alone=True), self.boot(1 - node)]
-        scenes = {name: [self.start(), *events] for name, events in scenes.items()}
+        return scenes
+
+    def classic_scenes(self) -> dict[str, list[Event]]:
+        """Returns the classic tests of a pair, and the migrations."""
+        scenes = {name: [self.start(), *events] for name, events in self.fault_scenes().items()}
         scenes["migrate-undo"] = [self.start_old_manager(), self.migrate(), self.migrate(is_undo=True)]
         scenes["migrate-stop"] = [self.start_old_manager(), self.migrate(), self.stop_manager(0)]
+        scenes["migrate-remove"] = self.removal_scene()
         return scenes

@@ -9,8 +9,9 @@ from pathlib import Path
 
 from devices import LoopDisk
 from diary import Diary
-from machine import LAB, PROGRAMS, REPOSITORY, Machine, mount_lab, require, run
+from machine import LAB, PROGRAMS, REPOSITORY, Machine, mount_lab
 from model import Manager, Site
+from packages import unpack
 
 TARGET = Path(os.environ["JUDGE_TARGET"])
 GUEST = Path(__file__).with_name("guest")
@@ -35,13 +36,7 @@ def create_lab(manager: Manager, programs: Path) -> None:
     shutil.copytree(GUEST, HEARTH_LAYER / "opt/rig")
     shutil.copy(REPOSITORY / "etc/hearthd.service", LAB)
 
-    for package in (TARGET / "packages" / manager.name).glob("*.deb"):
-        require(run("dpkg-deb", "--extract", package, MANAGER_LAYER))
-    # On the machine, these are links into /usr, which a directory would hide.
-    for name in ("bin", "sbin", "lib"):
-        if (directory := MANAGER_LAYER / name).exists():
-            shutil.copytree(directory, MANAGER_LAYER / "usr" / name, symlinks=True, dirs_exist_ok=True)
-            shutil.rmtree(directory)
+    unpack(sorted((TARGET / "packages" / manager.name).glob("*.deb")), manager.name, MANAGER_LAYER)
 
 
 class Host(Machine):
@@ -68,7 +63,7 @@ class Host(Machine):
         disk = self.disk
         names = "".join(f"{next(iter(each.values())).split('/')[0]} {name}\n" for name, each in self.site.nodes.items())
         disk.write("/etc/hosts", f"127.0.0.1 localhost\n{names}")
-        for name in ("/usr/bin/hearth", "/usr/sbin/hearthd"):
+        for name in ("/usr/bin/hearth", "/usr/sbin/hearthd", "/usr/sbin/policy-rc.d"):
             disk.replace(name)
         for unit in ("reboot.target", "systemd-reboot.service", "umount.target", "final.target"):
             disk.write(f"/opt/rig/system/{unit}", Path("/lib/systemd/system", unit).read_text())
@@ -87,6 +82,12 @@ class Host(Machine):
             self.loop_disk = LoopDisk(self.directory / "image", contents)
             self.devices[DISK_DEVICE] = self.loop_disk.path
             disk.replace(DATA_DIRECTORY).mkdir()
+
+    def add_cluster_account(self) -> None:
+        """Adds the user and the group that the packages of Heartbeat and Pacemaker create."""
+        for table, row in (("group", "haclient:x:7002:"), ("passwd", "hacluster:x:7002:7002::/:/bin/false")):
+            if f"\n{row.partition(':')[0]}:" not in self.disk.path(f"/etc/{table}").read_text():
+                self.disk.append(f"/etc/{table}", row)
 
     def install_hearth(self) -> None:
         self.disk.replace("/usr/bin/hearth").symlink_to("/opt/rig/programs/hearth")

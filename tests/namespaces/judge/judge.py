@@ -17,10 +17,11 @@ from keepalived.manager import Keepalived
 from machine import PROGRAMS, LabError, run
 from model import ImportRefused, Manager, Site, StartFailed
 from mutants import MUTANTS
+from pacemaker.manager import Pacemaker
 from stalls import StallCounter, raise_priority
 from trial import Trial, hash_sources
 
-MANAGERS: dict[str, Manager] = {manager.name: manager for manager in (Heartbeat(), Keepalived())}
+MANAGERS: dict[str, Manager] = {manager.name: manager for manager in (Heartbeat(), Keepalived(), Pacemaker())}
 # From the best to the worst.
 VERDICTS = ("no worse", "named", "refused", "NOT JUDGED", "WORSE")
 NO_WORSE, NAMED, REFUSED, NOT_JUDGED, WORSE = VERDICTS
@@ -150,7 +151,7 @@ def parse_options() -> argparse.Namespace:
     add = parser.add_argument
     add("manager", choices=MANAGERS, help="the manager to compare with")
     add("programs", type=Path, help="the directory with hearth and hearthd")
-    add("directory", type=Path, nargs="?", help="keepalived: a directory of clusters")
+    add("directory", type=Path, nargs="?", help="keepalived, pacemaker: a directory of clusters")
     add("--stand-ins", type=Path, metavar="FILE", help="keepalived: replaces DIRECTORY/stand-ins.ini")
     add("--seed", type=int, default=1, help="heartbeat: selects the set of sites (1)")
     add("--only", action="append", default=[], metavar="PATTERN", help="selects sites by name")
@@ -159,9 +160,10 @@ def parse_options() -> argparse.Namespace:
     add("--mutants", action="store_true", help="sabotages Hearth's hosts, and checks that the judge notices")
     add("--reuse", action="store_true", help="uses the recordings of the old manager from earlier runs")
     add("--record", action="store_true", help="plays only the old manager, for a later --reuse")
-    add("--jobs", type=int, default=24, help="how many scenes run at once (24)")
+    add("--jobs", type=int, help="how many scenes run at once (24, or 6 for pacemaker)")
     add("--logs", type=Path, help="default: target/judge/MANAGER")
     options = parser.parse_intermixed_args()
+    options.jobs = options.jobs or MANAGERS[options.manager].default_jobs
     options.logs = options.logs or TARGET / options.manager
     return options
 

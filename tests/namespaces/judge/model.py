@@ -155,6 +155,8 @@ class Manager(ABC):
     excuses: dict[str, Excuse]
     # For how many seconds the manager may appear idle before it restores a service.
     patience: float = 0
+    # How many scenes run at once.
+    default_jobs = 24
 
     @abstractmethod
     def sites(self, options: argparse.Namespace) -> list[Site]:

@@ -9,6 +9,8 @@ from hosts import SLOW_MARKER
 from keepalived.manager import OWN_CLUSTERS, read_sites
 from machine import require
 from model import Site
+from pacemaker.manager import OWN_CLUSTERS as PACEMAKER_CLUSTERS
+from pacemaker.textbook import Textbook
 
 SCRIPT = "/etc/ha.d/resource.d/shop"
 ORDINARY = {
@@ -105,4 +107,13 @@ def keepalived_mutants() -> list[Mutant]:
     ]
 
 
-MUTANTS = {"heartbeat": heartbeat_mutants, "keepalived": keepalived_mutants}
+def pacemaker_mutants() -> list[Mutant]:
+    site = Textbook(PACEMAKER_CLUSTERS / "unfenced-pair.crm")
+    return [
+        Mutant("control", site, "power-owner", "no worse"),
+        Mutant("drops-packets", site, "power-owner", "unserved", drop_packets),
+        Mutant("needless-restart", site, "stop-backup", "outage", after_start(0, "kill -KILL $(cat /run/shop.pid)")),
+    ]
+
+
+MUTANTS = {"heartbeat": heartbeat_mutants, "keepalived": keepalived_mutants, "pacemaker": pacemaker_mutants}

@@ -32,9 +32,7 @@ class Heartbeat(Manager):
         """Installs Heartbeat on Hearth's hosts too, because a site keeps the package until it has tested Hearth."""
         disk = host.disk
         shutil.copytree(MANAGER_LAYER / "etc/ha.d", disk.replace("/etc/ha.d"), symlinks=True)
-        for table, row in (("group", "haclient:x:7002:"), ("passwd", "hacluster:x:7002:7002::/:/bin/false")):
-            if f"\n{row.partition(':')[0]}:" not in disk.path(f"/etc/{table}").read_text():
-                disk.append(f"/etc/{table}", row)
+        host.add_cluster_account()
         # After a split, Heartbeat restarts itself with a new main process. Debian's unit would then stop it for good,
         # which the init script of older sites does not.
         disk.write(

@@ -74,7 +74,7 @@ class Keepalived(Manager):
             shutil.copytree(first.disk.path("/etc/ha.d"), host.disk.replace("/etc/ha.d"), symlinks=True)
         for host in cluster.hosts if first.disk.path(STAND_IN).exists() else []:
             stand_in = host.disk.path(STAND_IN).read_text()
-            host.disk.write("/etc/systemd/system/keepalived.service.d/stand-in.conf", stand_in)
+            host.disk.write("/etc/systemd/system/keepalived.service", stand_in)
             require(host.shell("systemctl daemon-reload\nsystemctl enable --quiet --now keepalived"))
         return report
 

@@ -98,4 +98,7 @@ def plan_scenes(deployment: Deployment) -> dict[str, list[Event]]:
     scenes["link"] = [events.pull_cables(0, are_all=False), events.reconnect(0)]
     scenes["power"] = [*map(events.cut_power, others), *boots]
     scenes["blackout"] = [events.cut_power(*everyone), events.boot(last, is_alone=True), *boots]
+    # The scripts must still be able to move an address when keepalived's package is gone.
+    last_fault = scenes["service"][0] if deployment.checks else events.cut_power(0)
+    scenes["remove"] = [events.remove_old_manager(), last_fault]
     return {name: [events.start(), *scene] for name, scene in scenes.items()}
