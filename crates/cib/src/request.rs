@@ -40,17 +40,17 @@ pub struct RequestLabel<'a> {
 impl<'a> RequestLabel<'a> {
     /// Decodes a stored label. Returns `None` for any other text, such as that of an adoption.
     pub fn decode(stored: &'a str) -> Option<RequestLabel<'a>> {
-        let (command, rest) = stored.split_once(' ')?;
-        let (kind, rest) = match command {
-            "move" => (RequestKind::Move, rest),
-            "takeover" => (RequestKind::Takeover, rest),
-            "standby" => (RequestKind::Standby, rest),
-            "failback" => (RequestKind::Failback, rest),
-            "release" => {
-                let (node, rest) = rest.strip_prefix("of ")?.split_once(' ')?;
-                (RequestKind::Release { node }, rest)
-            }
-            _ => return None,
+        let (kind, rest) = if let Some(rest) = stored.strip_prefix("move ") {
+            (RequestKind::Move, rest)
+        } else if let Some(rest) = stored.strip_prefix("takeover ") {
+            (RequestKind::Takeover, rest)
+        } else if let Some(rest) = stored.strip_prefix("standby ") {
+            (RequestKind::Standby, rest)
+        } else if let Some(rest) = stored.strip_prefix("failback ") {
+            (RequestKind::Failback, rest)
+        } else {
+            let (node, rest) = stored.strip_prefix("release of ")?.split_once(' ')?;
+            (RequestKind::Release { node }, rest)
         };
         Some(RequestLabel { kind, requester: rest.strip_prefix("by ")? })
     }

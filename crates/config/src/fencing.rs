@@ -189,13 +189,11 @@ pub(crate) fn check_wait_for_all(file: &HaCf, report: &mut Report) {
         return report.push(error("needs-fence-device", span, title).help("remove the line"));
     }
 
-    let reports_power =
-        |position: &usize| fencing.devices.get(*position).is_some_and(|device| device.can_report_power());
     let is_described = |(user, _): &(&NodeName, &NodeName)| !fencing.covers_only_peer || **user == cluster.local;
     for (user, target) in
         [(first, second), (second, first)].into_iter().filter(|it| fencing.starts_alone && is_described(it))
     {
-        if !fencing.levels(user, target).first().is_some_and(|level| level.iter().all(reports_power)) {
+        if !fencing.can_query_power(user, target) {
             let title = format!("`wait_for_all no`: {user} cannot query whether {target} is powered off");
             let help = format!(
                 "the first fence device for {target} must be a `fence_*` agent that controls power, such as \

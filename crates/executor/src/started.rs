@@ -17,6 +17,14 @@ impl StartedResourceList {
         self.0.values().map(|started| &**started)
     }
 
+    /// Returns the resources that differ from `earlier`, each with its entry, or with `None` if it has been removed.
+    pub fn changes_since<'a>(
+        &'a self,
+        earlier: &'a StartedResourceList,
+    ) -> impl Iterator<Item = (&'a ResourceId, Option<Arc<StartedResource>>)> {
+        self.0.changed_keys(&earlier.0).into_iter().map(|id| (id, self.0.get(id).cloned()))
+    }
+
     /// Adds the resources whose names are not in the list yet.
     pub fn add_missing(&mut self, resources: &[StartedResource]) {
         for started in

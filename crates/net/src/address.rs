@@ -327,7 +327,16 @@ impl AddressAgent {
     /// Removes several addresses, and returns an error message for each failure.
     pub fn withdraw_all(&self, ips: &[ScopedIp]) -> Vec<String> {
         let errors = match self.snapshot_for(ips) {
-            Ok(snapshot) => ips.iter().filter_map(|ip| self.withdraw_with_snapshot(*ip, &snapshot).err()).collect(),
+            Ok(snapshot) => {
+                // Primary addresses go last, so that the kernel promotes none of the others.
+                let (primaries, others): (Vec<ScopedIp>, Vec<ScopedIp>) =
+                    ips.iter().partition(|ip| snapshot.has_secondaries(ip.ip));
+                others
+                    .into_iter()
+                    .chain(primaries)
+                    .filter_map(|ip| self.withdraw_with_snapshot(ip, &snapshot).err())
+                    .collect()
+            }
             Err(error) => vec![error],
         };
         errors.iter().map(|error| format!("{error:#}")).collect()

@@ -214,6 +214,10 @@ impl Address {
         self.ip.is_ipv4() && self.flags & libc::IFA_F_SECONDARY != 0
     }
 
+    pub(crate) fn shares_network(&self, other: &Address) -> bool {
+        (self.index, self.prefix) == (other.index, other.prefix) && network_contains(self, other.ip)
+    }
+
     pub(crate) fn parse(message: &NetlinkMessage) -> Option<Address> {
         let prefix = *message.body.get(1)?;
         let mut flags = u32::from(*message.body.get(2)?);

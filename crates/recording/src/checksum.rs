@@ -87,11 +87,11 @@ impl Checksum {
 
     fn add_bytes(&mut self, data: &[u8]) {
         self.add_u64(data.len() as u64);
-        let mut chunks = data.chunks_exact(8);
-        for chunk in &mut chunks {
-            self.add_u64(chunk.iter().rev().fold(0, |value, byte| value << 8 | u64::from(*byte)));
+        let (chunks, remainder) = data.as_chunks();
+        for chunk in chunks {
+            self.add_u64(u64::from_le_bytes(*chunk));
         }
-        self.add_u64(chunks.remainder().iter().fold(0, |value, byte| value << 8 | u64::from(*byte)));
+        self.add_u64(remainder.iter().fold(0, |value, byte| value << 8 | u64::from(*byte)));
     }
 
     fn add_u64(&mut self, value: u64) {

@@ -8,7 +8,7 @@ use hearth_config::{Config, FileKind, Secrets, Sources, contains_secret, json_st
 use hearth_controller::{AddressReport, Input, ProviderState};
 use hearth_types::OpOutcome;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock, PoisonError, RwLock};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError, RwLock};
 
 static SECRETS: LazyLock<RwLock<Arc<Secrets>>> = LazyLock::new(RwLock::default);
 static HAS_SECRETS_IN_NAMES: AtomicBool = AtomicBool::new(false);
@@ -25,8 +25,15 @@ pub fn collect(add: impl FnOnce(&mut Secrets)) {
     Arc::make_mut(&mut SECRETS.write().unwrap_or_else(PoisonError::into_inner)).merge(found);
 }
 
-/// Remembers the secrets in the texts of a configuration.
+/// Remembers the secrets in the texts of a configuration. The daemon reads the same texts every few seconds, so a
+/// repetition is skipped.
 pub fn collect_sources(sources: &Sources) {
+    static LAST_SOURCES: Mutex<Option<Sources>> = Mutex::new(None);
+    let mut last_sources = LAST_SOURCES.lock().unwrap_or_else(PoisonError::into_inner);
+    if last_sources.replace(sources.clone()).as_ref() == Some(sources) {
+        return;
+    }
+
     let kinds = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm, FileKind::Authkeys];
     collect(|secrets| secrets.add_files(kinds.into_iter().filter_map(|kind| Some((kind, sources.text(kind)?)))));
 }

@@ -378,9 +378,6 @@ fn stopped_by_demotion(state: &ClusterState, view: &LiveView, group: &GroupSpec,
 
 /// Describes a failure for which all resources must leave the node (`on_fail standby`).
 fn standby_failure(state: &ClusterState, view: &LiveView, name: &NodeName) -> Option<String> {
-    if !view.model.failure_policy.uses_response(OnFail::Standby) {
-        return None;
-    }
     let mut node_failures = state.failures.iter().filter(|((_, node, _), _)| node == name);
     let ((id, ..), failure) = node_failures
         .find(|((id, _, action), _)| view.model.failure_policy.failure_response(id, *action) == OnFail::Standby)?;

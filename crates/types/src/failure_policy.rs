@@ -214,7 +214,7 @@ impl FailurePolicy {
         responses.into_iter().filter(|(_, response)| response.needs_operator())
     }
 
-    /// Returns true if this response is configured for any action of any resource.
+    /// Returns true if this response is configured for any action of any resource. This scans all resources.
     pub fn uses_response(&self, response: OnFail) -> bool {
         let mut all =
             [&self.defaults].into_iter().chain(self.ha_cf_settings.values()).chain(self.crm_settings.values());

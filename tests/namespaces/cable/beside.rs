@@ -7,6 +7,7 @@
 mod busy_host;
 mod checks;
 mod clients;
+mod fenced;
 mod keepalived;
 mod moves;
 mod pacemaker;
@@ -67,7 +68,10 @@ impl ComparedProduct {
 
     /// Starts the product on two hosts, and waits until `a` is the only owner.
     fn start_pair(&self) -> Testbed {
-        let testbed = Testbed::new_pair(ConfigFiles::default(), ECHO_PORT);
+        self.start_on(Testbed::new_pair(ConfigFiles::default(), ECHO_PORT))
+    }
+
+    fn start_on(&self, testbed: Testbed) -> Testbed {
         ["a", "b"].iter().for_each(|name| self.start(&testbed.cluster, name));
 
         let mut stable_since = now();

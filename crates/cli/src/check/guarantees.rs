@@ -28,6 +28,7 @@ pub(crate) fn describe_budget(config: &Config) -> Vec<String> {
     if let Some(takeover) = describe_takeover(config) {
         lines.push(takeover);
     }
+    lines.extend(describe_quick_fence(cluster));
     lines.extend(describe_watchdog(config));
     lines.extend(describe_self_fence(config));
     lines.extend(describe_poison_pill(cluster));
@@ -152,6 +153,17 @@ fn describe_takeover(config: &Config) -> Option<String> {
         "takeover: {} to detect (deadtime) + at most {} to agree + {fence} + {start}",
         format_duration(detect),
         format_duration(TAKEOVER_REACTION_TIME)
+    ))
+}
+
+/// Describes the usual failover of a fenced pair, which is far shorter than the upper bound.
+fn describe_quick_fence(cluster: &ClusterConfig) -> Option<String> {
+    let (if_off, if_hung) =
+        hearth_config::quick_fenced_failover_times(cluster).filter(|_| cluster.fencing.is_configured())?;
+    Some(format!(
+        "fenced failover with a quick device: {} if the owner is off, {} if it hangs, plus the time to fence and to start",
+        format_duration(if_off),
+        format_duration(if_hung)
     ))
 }
 

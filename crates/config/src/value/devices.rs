@@ -158,6 +158,12 @@ impl Fencing {
         })
     }
 
+    /// Returns true if the devices that `user` tries first can all report whether `target` is off.
+    pub(crate) fn can_query_power(&self, user: &NodeName, target: &NodeName) -> bool {
+        let reports_power = |position: &usize| self.devices.get(*position).is_some_and(FenceDevice::can_report_power);
+        self.levels(user, target).first().is_some_and(|level| level.iter().all(reports_power))
+    }
+
     /// Adds up the times that `expected` returns for the devices, each limited to the device's timeout.
     fn total_time(
         &self,
@@ -221,7 +227,7 @@ impl FenceDevice {
 
     /// Returns true if, judging by its name, the device can report whether a node is powered off. A storage fence
     /// cannot: a node without a key to the disks may still be running.
-    pub(crate) fn can_report_power(&self) -> bool {
+    fn can_report_power(&self) -> bool {
         let name = self.program.rsplit('/').next().unwrap_or_default();
         self.kind == FenceKind::Agent && !self.is_heuristic() && !matches!(name, "fence_scsi" | "fence_mpath")
     }

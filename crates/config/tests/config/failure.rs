@@ -133,6 +133,20 @@ fn fence_device_gets_the_configured_timeout_or_a_sufficient_default() {
 }
 
 #[test]
+fn the_usual_failover_time_of_a_fenced_pair_follows_its_turn() {
+    let times = |options: &str| {
+        let parsed =
+            parse_files(&format!("deadtime 2\nstonith_host * fence_bmc pcmk_host_list=alpha,beta {options}\n"), None);
+        let cluster = parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics)).cluster;
+        let (if_off, if_hung) = hearth_config::quick_fenced_failover_times(&cluster).unwrap();
+        [if_off.as_secs(), if_hung.as_secs()]
+    };
+    assert_eq!(times(""), [2, 8]);
+    assert_eq!(times("pcmk_delay_base=10"), [2, 14]);
+    assert_eq!(times("\ntimeout fence 45"), [2, 49]);
+}
+
+#[test]
 fn each_action_has_its_own_response_and_invalid_ones_fall_back_to_the_default() {
     use OnFail::{Block, Demote, Fence, Ignore, Restart, Standby, Stop};
     for (operations, expected) in [

@@ -10,17 +10,13 @@ use std::time::Duration;
 
 /// The node attribute that holds the number of seconds that the node's devices are expected to need for a fence.
 pub(crate) const FENCE_TIME_ATTRIBUTE: &str = "fence-seconds";
-/// The time that is allowed for cutting the power, in addition to the requests to the device.
-const POWER_CUT_TIME: Duration = Duration::from_secs(3);
-/// The number of requests that a fence is assumed to need. Each takes as long as a check of the device.
-const REQUESTS_PER_FENCE: u32 = 3;
 
 impl Fencing {
     /// Raises the expected time of a fence after a command that has succeeded. The time never falls, because a change that only one
     /// node knows of lets the turns overlap.
     pub(super) fn record_response_time(&mut self, task: FenceTask, duration: Duration) {
         let expected = match task {
-            FenceTask::Check => POWER_CUT_TIME.saturating_add(duration.saturating_mul(REQUESTS_PER_FENCE)),
+            FenceTask::Check => hearth_config::expected_fence_time(duration),
             FenceTask::Off | FenceTask::Reboot => duration,
             FenceTask::On | FenceTask::Status => return,
         };

@@ -9,7 +9,7 @@ use crate::resources::Resources;
 use hearth_config::WatchdogDevice;
 use hearth_executor::{StartedResourceList, UnclearedFailure};
 use hearth_ledger::{LazyText, Note};
-use hearth_types::{NodeIdentity, NodeName, ResourceId};
+use hearth_types::{NodeIdentity, NodeName, ResourceId, Table};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -75,6 +75,37 @@ impl BootNote {
     }
 }
 
+/// Renders boot notes. It keeps the text of each started resource, because a move of many groups writes a note for
+/// every few of them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct BootNoteRenderer {
+    resources: StartedResourceList,
+    texts: Table<ResourceId, LazyText>,
+}
+
+impl BootNoteRenderer {
+    fn render(&mut self, mut note: BootNote) -> LazyText {
+        let earlier = std::mem::replace(&mut self.resources, std::mem::take(&mut note.started_resources));
+        for (id, started) in self.resources.changes_since(&earlier) {
+            match started {
+                Some(started) => self.texts.insert(id.clone(), LazyText::new(move || to_json(&started))),
+                None => self.texts.remove(id),
+            };
+        }
+
+        let texts = self.texts.clone();
+        LazyText::new(move || {
+            let resources: Vec<&str> = texts.values().map(|text| &**text).collect();
+            // The list of started resources is the first member of the note, and is empty there.
+            to_json(&note).replacen("[]", &format!("[{}]", resources.join(",")), 1)
+        })
+    }
+}
+
+fn to_json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).unwrap_or_default()
+}
+
 impl Lease {
     /// Writes the boot note if its contents have changed.
     pub(crate) fn write_boot_note(
@@ -114,8 +145,7 @@ impl Lease {
 
         if self.last_boot_note.as_ref() != Some(&note) {
             self.last_boot_note = Some(note.clone());
-            let text = LazyText::new(move || serde_json::to_string(&note).unwrap_or_default());
-            fx.out.push(Output::WriteBootNote { text });
+            fx.out.push(Output::WriteBootNote { text: self.boot_note_renderer.render(note) });
         }
     }
 
@@ -136,5 +166,48 @@ impl Lease {
     /// Records the failures that need an operator, for the next daemon.
     pub(crate) fn set_failures(&mut self, failures: BTreeMap<ResourceId, UnclearedFailure>) {
         self.failures = failures;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hearth_executor::StartedResource;
+    use hearth_types::{AgentClass, OnStopFail, ResourceKind, ResourceSpec};
+
+    /// Harm: every note of a large move serialises all resources again, or a note keeps the text of a changed resource.
+    #[test]
+    fn a_note_renders_only_the_resources_that_have_changed() {
+        let note = |resources: &[(&str, &str)]| {
+            let started = resources.iter().map(|(id, agent)| StartedResource {
+                spec: ResourceSpec {
+                    id: (*id).into(),
+                    class: AgentClass::Native,
+                    agent: (*agent).into(),
+                    args: Vec::new(),
+                    kind: ResourceKind::Script,
+                    exclusive_objects: Default::default(),
+                    timeouts: Default::default(),
+                    monitor: None,
+                    on_stop_fail: OnStopFail::Block,
+                    probe_before_add: true,
+                },
+                group: None,
+                position: 0,
+                former_predecessor: None,
+                former_dependents: Vec::new(),
+            });
+            BootNote { started_resources: started.collect(), may_fence: true, ..BootNote::default() }
+        };
+
+        let mut renderer = BootNoteRenderer::default();
+        let mut render = |note: BootNote| {
+            assert_eq!(&*renderer.render(note.clone()), to_json(&note));
+            renderer.texts.get(&"a".into()).cloned()
+        };
+        let first = render(note(&[("a", "[]"), ("b", "old"), ("c", "old")])).unwrap();
+        let second = render(note(&[("a", "[]"), ("b", "new"), ("d", "new")])).unwrap();
+        assert_eq!(first.as_ptr(), second.as_ptr());
+        assert!(render(note(&[])).is_none());
     }
 }

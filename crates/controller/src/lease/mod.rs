@@ -127,6 +127,8 @@ pub(crate) struct Lease {
     #[serde(default)]
     #[serde(rename = "noted")]
     last_boot_note: Option<BootNote>,
+    #[serde(skip)]
+    boot_note_renderer: boot_note::BootNoteRenderer,
     /// The model and orphaned resources from which the address gate's current list was computed.
     #[serde(skip)]
     gate_list_source: Option<(IndexedModel, Table<ResourceId, ResourceSpec>)>,
@@ -239,6 +241,7 @@ impl Lease {
             started_resources: StartedResourceList::default(),
             failures: boot_note.failures,
             last_boot_note: None,
+            boot_note_renderer: Default::default(),
             gate_list_source: None,
             gated_virtual_macs: Vec::new(),
             watchdog: Watchdog::new(

@@ -13,7 +13,7 @@ use hearth_cib::{ClearSubject, ClusterState, MemberState, ResourceState};
 use hearth_executor::LocalState;
 use hearth_scheduler::{ProviderStatus, is_provider_overdue, provider_attribute};
 use hearth_types::output::to_single_line;
-use hearth_types::{GroupId, GroupSpec, OpAction, ResourceId, Timestamp};
+use hearth_types::{GroupId, GroupSpec, Incarnation, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -57,8 +57,8 @@ pub struct AddressDuties {
     /// True if this node is the second node of a pair and is continuing without a peer that was not fenced. It must
     /// then yield an address that the peer takes back at the provider.
     pub must_yield: bool,
-    /// The number of peers that are alive.
-    pub live_peers: usize,
+    /// The incarnations of the peers that are alive.
+    pub live_peers: Vec<Incarnation>,
     /// Whether this node is in standby or shutting down, and so serves no anycast address.
     pub is_draining: bool,
 }
@@ -272,7 +272,8 @@ impl Resources {
         };
 
         duties.is_draining |= state.overrides.standby.contains_key(local);
-        duties.live_peers = cluster.members().peers().filter(|(_, peer)| peer.is_alive()).count();
+        let live_peers = cluster.members().peers().filter(|(_, peer)| peer.is_alive());
+        duties.live_peers = live_peers.filter_map(|(_, peer)| peer.incarnation).collect();
         let is_lost = |peer| state.nodes.get(&peer).is_none_or(|node| node.member != MemberState::Left);
         duties.must_yield = config.cluster.nodes.first() != Some(local)
             && !config.cluster.fencing.is_configured()

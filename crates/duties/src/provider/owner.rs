@@ -35,7 +35,7 @@ pub(super) struct OwnerConditions {
 impl OwnerConditions {
     pub(super) fn from_duties(duties: &AddressDuties, id: &ResourceId) -> OwnerConditions {
         let in_maintenance = duties.in_maintenance.contains(id);
-        OwnerConditions { must_yield: duties.must_yield, in_maintenance, live_peers: duties.live_peers }
+        OwnerConditions { must_yield: duties.must_yield, in_maintenance, live_peers: duties.live_peers.len() }
     }
 }
 

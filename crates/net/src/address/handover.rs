@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Mutex, OnceLock, PoisonError, mpsc};
 use std::time::Instant;
-use tokio::sync::oneshot;
+use tokio::sync::{RwLock, oneshot};
 
 /// The maximum number of addresses of other nodes that are remembered.
 const MAX_NODE_ADDRESSES: usize = 64;
@@ -23,6 +23,8 @@ pub(super) struct Handover {
     node_ips: Mutex<BTreeSet<IpAddr>>,
     /// The time at which each address was released. The relay thread is not contacted about any other address.
     released_at_by_ip: Mutex<BTreeMap<IpAddr, Instant>>,
+    /// A lock that every stop in progress holds for reading.
+    stops: RwLock<()>,
 }
 
 impl Handover {
@@ -79,7 +81,11 @@ impl AddressAgent {
 
     /// Stops an address in three steps: diverts new requests to the relay, waits for pending requests to be answered,
     /// and removes the address.
+    ///
+    /// The primary address of a network is removed after the other stops in progress. Otherwise the kernel would promote
+    /// each of them in turn, and every promotion rebuilds the routes of all remaining addresses.
     pub async fn hand_over(&self, request: &OpRequest, ip: IpAddr) -> OpOutcome {
+        let in_progress = self.handover.stops.read().await;
         let mut guard = ReclaimGuard(None, ip);
         if let Some((relay, location)) = self.handover.relay.get().zip(self.service_location(ip)) {
             let (done, done_receiver) = oneshot::channel();
@@ -91,6 +97,11 @@ impl AddressAgent {
             let _ = done_receiver.await;
         }
 
+        if self.cache.snapshot().is_ok_and(|snapshot| snapshot.has_secondaries(ip)) {
+            drop(in_progress);
+            tokio::task::yield_now().await;
+            drop(self.handover.stops.write().await);
+        }
         let outcome = AddressAgent::run(self, request);
         if outcome == OpOutcome::Ok {
             guard.0 = None;

@@ -30,11 +30,12 @@ impl AddressAgent {
     /// Returns true if this daemon or a previous one added or adopted the address. Any other address is neither taken over nor removed,
     /// because the node could lose its network.
     pub(crate) fn is_managed_address(&self, address: &Address) -> bool {
-        self.held
-            .lock()
-            .range(ScopedIp::range_on_all_interfaces(address.ip))
-            .any(|(_, held)| held.index == address.index)
-            || self.was_added_by_hearthd(address)
+        self.was_added_by_hearthd(address)
+            || self
+                .held
+                .lock()
+                .range(ScopedIp::range_on_all_interfaces(address.ip))
+                .any(|(_, held)| held.index == address.index)
             || self.is_adopted(address)
     }
 

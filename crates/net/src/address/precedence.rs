@@ -18,7 +18,7 @@ impl AddressAgent {
         let (ours, local): (Vec<_>, Vec<_>) = ipv4().partition(|(_, address)| self.is_managed_address(address));
 
         let precedes_local = |(position, address): &&(usize, &Address)| {
-            let is_hidden = |other: &Address| !other.is_secondary() || shares_network(address, other);
+            let is_hidden = |other: &Address| !other.is_secondary() || address.shares_network(other);
             let is_later =
                 |(other_position, other): &(usize, &Address)| other_position > position && other.index == address.index;
             !address.is_secondary() && local.iter().any(|other| is_later(other) && is_hidden(other.1))
@@ -32,7 +32,7 @@ impl AddressAgent {
             let needs_route = overlapping.is_none() && parent.is_none();
             // Secondary addresses of the same network must be added again too. Otherwise the kernel would promote one
             // of them when its primary address is deleted.
-            if primaries.iter().any(|primary| shares_network(primary, address)) || has_route != needs_route {
+            if primaries.iter().any(|primary| primary.shares_network(address)) || has_route != needs_route {
                 let mut entries = self.held.lock_for_change();
                 let entry = held_entry_on_interface(&mut entries, address.ip, address.index);
                 if let Some((_, held)) = entry.filter(|(_, held)| held.prefix == address.prefix) {
@@ -89,7 +89,7 @@ fn overlapping_network<'a>(
     address: &Address,
     parent: Option<&Link>,
 ) -> Option<(IpAddr, u8)> {
-    if (address.ip.is_ipv4() && address.prefix == 32) || local.clone().any(|local| shares_network(local, address)) {
+    if (address.ip.is_ipv4() && address.prefix == 32) || local.clone().any(|local| local.shares_network(address)) {
         return None;
     }
     let index = parent.map_or(address.index, |parent| parent.index);
@@ -97,8 +97,4 @@ fn overlapping_network<'a>(
         local.index == index && (network_contains(local, address.ip) || network_contains(address, local.ip))
     };
     local.filter(overlaps).min_by_key(|local| local.prefix).map(|local| (local.ip, local.prefix))
-}
-
-fn shares_network(address: &Address, other: &Address) -> bool {
-    (address.index, address.prefix) == (other.index, other.prefix) && network_contains(address, other.ip)
 }

@@ -135,6 +135,13 @@ impl NetworkSnapshot {
             .filter(move |(_, link)| wanted.applies_to_interface(&link.name))
     }
 
+    /// Returns true if `ip` is the primary address of a network that has further addresses on the same interface.
+    pub(crate) fn has_secondaries(&self, ip: IpAddr) -> bool {
+        self.find_address(ip).filter(|(primary, _)| !primary.is_secondary()).any(|(primary, _)| {
+            self.addresses.iter().any(|other| other.is_secondary() && other.shares_network(primary))
+        })
+    }
+
     /// Returns the parent of a macvlan interface, if it is in this network namespace.
     pub(crate) fn macvlan_parent(&self, link: &Link) -> Option<&Link> {
         let is_macvlan = link.kind.as_deref() == Some("macvlan") && !link.is_lower_in_other_netns;

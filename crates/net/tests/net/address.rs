@@ -244,3 +244,34 @@ fn secondaries_are_promoted_until_the_settings_are_restored() {
     std::fs::remove_file(&path).unwrap();
     assert!(current() == "0\n" && list_addresses().contains("10.88.0.1/24"), "{}", list_addresses());
 }
+
+/// Harm: the kernel promotes every address of a move in turn, which takes seconds for a thousand of them.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_primary_address_is_removed_after_the_other_stops_in_progress() {
+    let _peer = connect_pair();
+    let agent = Arc::new(AddressAgent::new().unwrap());
+    let interface = Some(NetworkSnapshot::read().unwrap().placement(&spec("10.77.0.50")).unwrap().0.name.clone());
+    let specs = [1, 2, 3].map(|host| AddressSpec {
+        prefix: Some(24),
+        interface: interface.clone(),
+        ..spec(&format!("10.88.0.{host}"))
+    });
+    specs.iter().for_each(|spec| agent.start(spec, None, None).unwrap());
+
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let removed = runtime.block_on(async {
+        let mut stops = tokio::task::JoinSet::new();
+        for spec in specs {
+            let agent = agent.clone();
+            stops.spawn(async move {
+                let request = make_address_request(OpAction::Stop, &spec, None, None);
+                assert_eq!(agent.hand_over(&request, spec.ip).await, OpOutcome::Ok);
+                spec.ip.to_string()
+            });
+        }
+        stops.join_all().await
+    });
+    assert_eq!(removed, ["10.88.0.2", "10.88.0.3", "10.88.0.1"]);
+    assert!(!list_addresses().contains("10.88.0."));
+}

@@ -265,7 +265,7 @@ impl<'a> PlacementContext<'a> {
 
         let obstacles = evaluate(view);
         // If every node has an obstacle, ignore `on-fail=standby`: a node with a failure is better than none.
-        if view.model.failure_policy.uses_response(OnFail::Standby) && obstacles.iter().all(Option::is_some) {
+        if obstacles.iter().all(Option::is_some) && view.model.failure_policy.uses_response(OnFail::Standby) {
             let mut lenient = view.clone();
             lenient.model.failure_policy = FailurePolicy::default();
             return evaluate(&lenient);

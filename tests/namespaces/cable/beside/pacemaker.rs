@@ -1,4 +1,4 @@
-//! Starts Pacemaker on Corosync for the comparisons, without fencing.
+//! Starts Pacemaker on Corosync for the comparisons.
 
 use super::ComparedProduct;
 use crate::testbed::ms;
@@ -12,14 +12,21 @@ pub const PACEMAKER: ComparedProduct = ComparedProduct {
     max_runs: 3,
     startup_timeout: Duration::from_secs(90),
     freeze_duration: ms(10_000),
-    start: |cluster, name| start(cluster, name, ""),
+    start: |cluster, name| start(cluster, name, "", false),
+};
+
+/// Pacemaker with the fence agent that `fenced.rs` has written to `/mnt/sbin`.
+pub const PACEMAKER_FENCED: ComparedProduct = ComparedProduct {
+    name: "Pacemaker, default timers, fenced",
+    start: |cluster, name| start(cluster, name, "", true),
+    ..PACEMAKER
 };
 
 /// Corosync refuses a token timeout whose retransmissions would be less than 30 ms apart.
 pub const PACEMAKER_SHORTEST: ComparedProduct = ComparedProduct {
     name: "Pacemaker, token 130 ms, no fencing",
     freeze_duration: ms(3000),
-    start: |cluster, name| start(cluster, name, " token: 130\n"),
+    start: |cluster, name| start(cluster, name, " token: 130\n", false),
     ..PACEMAKER
 };
 
@@ -29,6 +36,7 @@ const START_SCRIPT: &str = "
 for folder in /dev/shm /var/lib/corosync /var/lib/pacemaker /var/log/pacemaker; do
     mkdir -p $folder && mount -t tmpfs tmpfs $folder
 done
+[ ! -d /mnt/sbin ] || mount -t overlay overlay -o lowerdir=/mnt/sbin:/usr/sbin /usr/sbin
 mkdir -p /run/lock /var/lib/pacemaker/cib /var/lib/pacemaker/pengine /var/lib/pacemaker/cores /var/lib/pacemaker/blackbox
 chown -R hacluster:haclient /var/lib/pacemaker /var/log/pacemaker
 corosync -f -c /mnt/corosync.conf &
@@ -42,6 +50,9 @@ const VIP_PRIMITIVE_XML: &str = r#"<primitive id="web" class="ocf" provider="hea
     <nvpair id="web-mask" name="cidr_netmask" value="24"/>
     <nvpair id="web-nic" name="nic" value="eth0"/>
   </instance_attributes>
+</primitive>"#;
+const FENCE_DEVICE_XML: &str = r#"<primitive id="switch" class="stonith" type="fence_bench">
+  <instance_attributes id="switch-p"><nvpair id="switch-hosts" name="pcmk_host_list" value="a b"/></instance_attributes>
 </primitive>"#;
 const LOCATION_XML: &str = r#"<rsc_location id="web-a" rsc="web" node="a" score="100"/>"#;
 
@@ -65,7 +76,7 @@ fn corosync_conf(cluster: &Cluster, timers: &str) -> String {
     text + "}\n"
 }
 
-fn start(cluster: &Cluster, name: &str, timers: &str) {
+fn start(cluster: &Cluster, name: &str, timers: &str, is_fenced: bool) {
     let (host_dir, host) = (cluster.lab.host_dir(name), cluster.lab.host(name).unwrap());
     std::fs::write(host_dir.join("corosync.conf"), corosync_conf(cluster, timers)).unwrap();
     host.spawn_detached(&["sh", "-c", START_SCRIPT], &[], &host_dir.join("log/beside.log")).unwrap();
@@ -80,7 +91,11 @@ fn start(cluster: &Cluster, name: &str, timers: &str) {
         &["cibadmin", "--create", "--scope", "resources", "--xml-text", VIP_PRIMITIVE_XML],
         &["cibadmin", "--create", "--scope", "constraints", "--xml-text", LOCATION_XML],
     ];
-    for command in commands {
+    let fencing: [&[&str]; 2] = [
+        &["cibadmin", "--create", "--scope", "resources", "--xml-text", FENCE_DEVICE_XML],
+        &["crm_attribute", "--name", "stonith-enabled", "--update", "true"],
+    ];
+    for command in commands.into_iter().chain(fencing.into_iter().filter(|_| is_fenced)) {
         let mut last_error = String::new();
         let succeeded = wait_until(Duration::from_secs(60), Duration::from_millis(200), || {
             host.run(command).map_err(|error| last_error = format!("{error:#}")).ok()

@@ -30,6 +30,8 @@ const FILE_NAME: &str = "served";
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 /// The minimum time between two evaluations, so that the move of hundreds of groups does not cause one for every event.
 const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(50);
+/// The minimum time between two evaluations for each group, because the cost of a status grows with their number.
+const UPDATE_INTERVAL_PER_GROUP: Duration = Duration::from_millis(1);
 /// The interval between two evaluations while an alert is pending or a group is unreachable. Polling is needed, because
 /// only the group's owner gets an event when that condition ends.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -139,7 +141,7 @@ impl ControlClients {
                 }
             }
 
-            tokio::time::sleep(MIN_UPDATE_INTERVAL).await;
+            tokio::time::sleep(MIN_UPDATE_INTERVAL.max(UPDATE_INTERVAL_PER_GROUP * status.groups.len() as u32)).await;
         }
     }
 }

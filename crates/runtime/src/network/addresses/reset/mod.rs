@@ -12,7 +12,7 @@ use crate::messages::{LoopMessage, LoopSender};
 use crate::os::sys::STACK_SIZE;
 use hearth_config::Config;
 use hearth_controller::{AddressDuties, AddressRole};
-use hearth_types::ResourceId;
+use hearth_types::{Incarnation, ResourceId};
 use incoming::ClientResetter;
 use nix::sys::socket::{setsockopt, sockopt};
 use outgoing::ConnectionPublisher;
@@ -66,8 +66,8 @@ struct ResetAddress {
 type AddressMap = BTreeMap<IpAddr, ResetAddress>;
 
 enum ResetCommand {
-    /// The complete set of addresses, and the pause between two datagrams.
-    SetAddresses(AddressMap, Duration),
+    /// The complete set of addresses, the peers that are alive, and the pause between two datagrams.
+    SetAddresses(AddressMap, Vec<Incarnation>, Duration),
     /// The provider has moved this address here, so earlier ACKs may not have had any effect.
     Repeat(IpAddr),
 }
@@ -108,7 +108,7 @@ impl ResetHandle {
         });
 
         let pause = (PAUSE_PER_PATH * config.cluster.heartbeat_paths.len() as u32).max(MIN_PAUSE);
-        self.send(ResetCommand::SetAddresses(configured.collect(), pause));
+        self.send(ResetCommand::SetAddresses(configured.collect(), duties.live_peers.clone(), pause));
     }
 
     pub(super) fn repeat_acks(&self, ip: IpAddr) {
@@ -134,9 +134,10 @@ fn run_thread(socket: &UnixDatagram, commands: &mpsc::Receiver<ResetCommand>, to
         let now = Instant::now();
         for command in commands.try_iter() {
             match command {
-                ResetCommand::SetAddresses(next, next_pause) => {
+                ResetCommand::SetAddresses(next, peers, next_pause) => {
                     (addresses, pause) = (next, next_pause);
                     outgoing.set_addresses(&addresses, now);
+                    outgoing.set_peers(peers);
                     incoming.set_addresses(&addresses, now);
                 }
                 ResetCommand::Repeat(ip) => incoming.repeat_acks(ip, now),

@@ -5,6 +5,7 @@ use super::{AddressMap, MAX_CONNECTIONS};
 use hearth_controller::AddressRole;
 use hearth_net::Address;
 use hearth_net::tcp::{TcpConnection, TcpSocketTable, connection_counters};
+use hearth_types::Incarnation;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::net::IpAddr;
@@ -24,6 +25,9 @@ const LIST_PAUSE: Duration = Duration::from_millis(20);
 /// lost a datagram. Long lists are refreshed less often.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const REFRESH_PER_CONNECTION: Duration = Duration::from_micros(500);
+/// The number of refreshes after a change of the list or of the peers. The second one makes up for lost datagrams, and
+/// for a peer that did not know the addresses yet.
+const REFRESH_COUNT: u8 = 2;
 
 pub(super) struct ConnectionPublisher {
     /// The addresses that this node holds.
@@ -38,6 +42,8 @@ pub(super) struct ConnectionPublisher {
     changes: VecDeque<ConnectionEntry>,
     /// The position at which the running refresh continues.
     refresh_cursor: Option<Bound<TcpConnection>>,
+    remaining_refreshes: u8,
+    live_peers: Vec<Incarnation>,
     listed_at: Instant,
     list_at: Instant,
     /// The time at which the CPU time of all listings so far is paid for.
@@ -61,6 +67,8 @@ impl ConnectionPublisher {
             counters,
             changes,
             refresh_cursor,
+            remaining_refreshes: 0,
+            live_peers: Vec::new(),
             listed_at,
             list_at,
             paid_at: now,
@@ -88,6 +96,14 @@ impl ConnectionPublisher {
         if self.owned_ips.is_empty() && self.released_ips.is_empty() {
             self.listed_connections.clear();
         }
+    }
+
+    /// Repeats the list if a peer has restarted or returned.
+    pub(super) fn set_peers(&mut self, live_peers: Vec<Incarnation>) {
+        if live_peers.iter().any(|peer| !self.live_peers.contains(peer)) {
+            self.remaining_refreshes = REFRESH_COUNT;
+        }
+        self.live_peers = live_peers;
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
@@ -119,17 +135,22 @@ impl ConnectionPublisher {
         }
 
         let now = Instant::now();
-        if now >= self.refresh_at && self.refresh_cursor.is_none() && !self.listed_connections.is_empty() {
-            self.refresh_cursor = Some(Bound::Unbounded);
-            self.refresh_at = now + REFRESH_INTERVAL.max(REFRESH_PER_CONNECTION * self.listed_connections.len() as u32);
-        }
-
+        self.start_refresh_if_due(now);
         if now < self.send_at {
             return None;
         }
         let datagram = self.fill_datagram()?;
         self.send_at = now + pause;
         Some(datagram)
+    }
+
+    fn start_refresh_if_due(&mut self, now: Instant) {
+        let is_needed = self.remaining_refreshes > 0 && !self.listed_connections.is_empty();
+        if is_needed && now >= self.refresh_at && self.refresh_cursor.is_none() {
+            self.remaining_refreshes -= 1;
+            self.refresh_cursor = Some(Bound::Unbounded);
+            self.refresh_at = now + REFRESH_INTERVAL.max(REFRESH_PER_CONNECTION * self.listed_connections.len() as u32);
+        }
     }
 
     /// Fills a datagram with changes, and then with the running refresh.
@@ -159,7 +180,7 @@ impl ConnectionPublisher {
 
         let released = std::mem::take(&mut self.released_ips);
         self.abandoned_ips.extend(&released);
-        let (mut current, mut is_truncated) = (BTreeSet::new(), false);
+        let (mut current, mut is_truncated) = (Vec::new(), false);
         TcpSocketTable::open()?.list_connections(|connection| {
             // A client on this node needs no ACK, because its own socket is destroyed.
             if (self.owned_ips.contains(&connection.local) || released.contains(&connection.local))
@@ -176,7 +197,7 @@ impl ConnectionPublisher {
             ));
         }
         (self.counters, self.listed_at) = (counters, Instant::now());
-        self.queue_changes(current, &released);
+        self.queue_changes(BTreeSet::from_iter(current), &released);
         Ok(())
     }
 
@@ -194,6 +215,9 @@ impl ConnectionPublisher {
         );
         self.changes.extend(self.listed_connections.iter().filter(is_released).map(|connection| (*connection, true)));
         self.changes.truncate(2 * MAX_CONNECTIONS);
+        if !self.changes.is_empty() {
+            self.remaining_refreshes = REFRESH_COUNT;
+        }
         current.retain(|connection| !released.contains(&connection.local));
         self.listed_connections = current;
     }
@@ -261,6 +285,30 @@ mod tests {
         assert_eq!(sent_ports(&mut outgoing), [vec![1000], vec![0, 1]]);
         outgoing.refresh_cursor = Some(Bound::Unbounded);
         assert_eq!(sent_ports(&mut outgoing), [(2..1001).collect(), vec![]]);
+    }
+
+    /// Harm: an idle owner sends its whole list for ever, or a restarted peer never receives it.
+    #[test]
+    fn an_unchanged_list_is_repeated_only_for_a_new_peer() {
+        let mut now = Instant::now();
+        let mut outgoing = ConnectionPublisher::new(now);
+        let mut count_refreshes = |outgoing: &mut ConnectionPublisher| {
+            let has_refresh = |_: &u32| {
+                now += REFRESH_INTERVAL;
+                outgoing.start_refresh_if_due(now);
+                !sent_ports(outgoing)[0].is_empty()
+            };
+            (0..10).filter(has_refresh).count()
+        };
+
+        outgoing.set_peers(vec![Incarnation(1)]);
+        outgoing.queue_changes(connections(0..10), &BTreeSet::new());
+        assert_eq!(count_refreshes(&mut outgoing), 2);
+        outgoing.set_peers(vec![Incarnation(1)]);
+        outgoing.queue_changes(connections(0..10), &BTreeSet::new());
+        assert_eq!(count_refreshes(&mut outgoing), 0);
+        outgoing.set_peers(vec![Incarnation(2)]);
+        assert_eq!(count_refreshes(&mut outgoing), 2);
     }
 
     /// Harm: a service that stops after its address has gone aborts its connections, and their clients are never reset.
