@@ -4,9 +4,8 @@ use crate::source::{
     assert_no_violations, extract_code, find_word, line_of, literal_ranges, next_block, read, rust_files, test_ranges,
 };
 
-/// Crates in which an `@` can only belong to the id of a clone instance. Others also handle systemd units and URLs.
-const CRATES_WITHOUT_AT_SIGNS: [&str; 10] =
-    ["model", "codec", "cib", "actions", "scheduler", "executor", "forecast", "controller", "control", "duties"];
+/// The directories in which an `@` can only belong to the id of a clone instance. Others also handle systemd units and URLs.
+const DIRECTORIES_WITHOUT_AT_SIGNS: [&str; 2] = ["crates/settings/model/", "crates/core/"];
 
 /// A source file of the product.
 struct SourceFile {
@@ -43,8 +42,8 @@ fn check_product_sources(owners: &[&str], find: impl Fn(&SourceFile) -> Vec<Stri
 
 #[test]
 fn one_module_encodes_clone_instances() {
-    check_product_sources(&["types/src/instance"], |source| {
-        let is_strict = CRATES_WITHOUT_AT_SIGNS.iter().any(|name| source.path.starts_with(&format!("crates/{name}/")));
+    check_product_sources(&["settings/types/src/instance"], |source| {
+        let is_strict = DIRECTORIES_WITHOUT_AT_SIGNS.iter().any(|directory| source.path.starts_with(directory));
         let encodes = |literal: &str| {
             ["CRM_meta", ":promoted"].iter().any(|marker| literal.contains(marker))
                 || (is_strict && literal.contains('@'))
@@ -58,19 +57,26 @@ fn one_module_encodes_clone_instances() {
 /// written to produce diagnostics.
 #[test]
 fn one_function_expands_orders() {
-    check_product_sources(&["model/src/ordered.rs", "model/src/model.rs", "crm/"], |source| {
-        let found = source.code.match_indices("Constraint::Order(").map(|(at, _)| at);
-        let reads_fields = |at: &usize| !source.code[*at..].starts_with("Constraint::Order(_)");
-        source.violations_at(found.filter(reads_fields), "use `ordered_pairs`")
-    });
+    check_product_sources(
+        &["settings/model/src/ordered.rs", "settings/model/src/model.rs", "settings/crm/"],
+        |source| {
+            let found = source.code.match_indices("Constraint::Order(").map(|(at, _)| at);
+            let reads_fields = |at: &usize| !source.code[*at..].starts_with("Constraint::Order(_)");
+            source.violations_at(found.filter(reads_fields), "use `ordered_pairs`")
+        },
+    );
 }
 
 /// A struct must hold the whole `CompiledModel`, and not only its `Rules`. The serialised forms of earlier releases are
 /// exempt.
 #[test]
 fn the_parts_of_the_model_stay_together() {
-    let owners =
-        ["model/", "config/src/value/recorded.rs", "controller/src/report/answers.rs", "forecast/src/dry_run/mod.rs"];
+    let owners = [
+        "settings/model/",
+        "settings/config/src/value/recorded.rs",
+        "core/controller/src/report/answers.rs",
+        "core/forecast/src/dry_run/mod.rs",
+    ];
     check_product_sources(&owners, |source| {
         let has_rules = |at: &usize| find_word(&source.code[next_block(&source.code, *at)], "Rules").next().is_some();
         source.violations_at(find_word(&source.code, "struct").filter(has_rules), "hold a `CompiledModel`")
@@ -80,7 +86,7 @@ fn the_parts_of_the_model_stay_together() {
 /// Harm: one part of a node follows the agreed model while another follows the local files.
 #[test]
 fn one_function_falls_back_to_the_local_model() {
-    let code = extract_code(&read("crates/controller/src/cluster/graph.rs"));
+    let code = extract_code(&read("crates/core/controller/src/cluster/graph.rs"));
     assert_eq!(code.matches("AgreedGraph::model").count() + code.matches(".model()").count(), 1);
 }
 
@@ -88,7 +94,7 @@ fn one_function_falls_back_to_the_local_model() {
 #[test]
 fn states_are_not_compared_with_strings() {
     // The states in `agents` are those of systemd units.
-    check_product_sources(&["agents/"], |source| {
+    check_product_sources(&["system/agents/"], |source| {
         let is_compared = |(at, field): &(usize, &str)| {
             let before = source.text[..*at].rsplit('\n').next().unwrap_or_default();
             let after = &source.text[at + field.len()..];

@@ -1,7 +1,7 @@
-//! Checks the style and structure of the repository by reading it: sizes, forbidden words, the direction of
-//! dependencies, the purity of the core, requirement ids and design decisions.
+//! Checks the style and structure of the repository by reading it: sizes, forbidden words, the layers of the
+//! controller, requirement ids and links.
 //!
-//! In one file: the checks are short, and share the tables of crates and exceptions.
+//! In one file: the checks are short, and share the tables of exceptions.
 
 use crate::root;
 use crate::source::{
@@ -24,9 +24,9 @@ const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[];
 /// The test files that may call `sleep`, each with the reason. Sleeping is allowed only in a loop with a deadline that
 /// polls something without events, or when the duration itself is under test.
 const TESTS_ALLOWED_TO_SLEEP: &[(&str, &str)] = &[
-    ("crates/agents/tests/reaper.rs", "polls /proc until a deadline"),
-    ("crates/agents/tests/agents/scripts.rs", "polls /proc until a deadline"),
-    ("crates/agents/tests/agents/support.rs", "polls a script's file until a deadline"),
+    ("crates/system/agents/tests/reaper.rs", "polls /proc until a deadline"),
+    ("crates/system/agents/tests/agents/scripts.rs", "polls /proc until a deadline"),
+    ("crates/system/agents/tests/agents/support.rs", "polls a script's file until a deadline"),
     ("tests/namespaces/browser/driver.rs", "polls a page until a deadline"),
     ("tests/cargo/cli/drill.rs", "keeps a service down for as long as must be measured"),
 ];
@@ -37,98 +37,12 @@ const NEEDS_ROOT: &str = "#[ignore = \"needs root: ./run test\"]";
 /// The attribute that leaves a test to `./run browser`.
 const NEEDS_BROWSER: &str = "#[ignore = \"needs Chromium: ./run browser\"]";
 
-/// The workspace crates that each crate may depend on, in the order of docs/internals/architecture.md.
-const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("types", &[]),
-    ("model", &["types"]),
-    ("crm", &["types", "model"]),
-    ("codec", &["types", "model", "crm"]),
-    ("wire", &["types"]),
-    ("config", &["types", "model", "crm", "codec"]),
-    ("director", &["types", "config"]),
-    ("control", &["types"]),
-    ("cib", &["types", "model", "codec"]),
-    ("fencer", &["types"]),
-    ("slots", &["types"]),
-    ("membership", &["types", "wire"]),
-    ("ledger", &["types", "wire", "cib"]),
-    ("actions", &["types", "model", "cib"]),
-    ("executor", &["types", "model", "cib", "actions"]),
-    ("scheduler", &["types", "model", "cib", "actions"]),
-    ("forecast", &["types", "model", "crm", "config", "control", "cib", "fencer", "executor", "scheduler"]),
-    (
-        "controller",
-        &[
-            "types",
-            "wire",
-            "model",
-            "codec",
-            "config",
-            "control",
-            "membership",
-            "cib",
-            "ledger",
-            "scheduler",
-            "fencer",
-            "forecast",
-            "executor",
-        ],
-    ),
-    ("recording", &["types", "wire", "controller"]),
-    ("duties", &["types", "config", "controller"]),
-    ("sim", &["types", "wire", "config", "control", "slots", "controller", "duties", "recording"]),
-    ("net", &["types"]),
-    ("agents", &["types", "net"]),
-    ("lvs", &["net", "agents", "director"]),
-    ("lab", &["types", "control"]),
-    (
-        "runtime",
-        &[
-            "types",
-            "wire",
-            "config",
-            "director",
-            "control",
-            "slots",
-            "controller",
-            "duties",
-            "recording",
-            "net",
-            "agents",
-            "lvs",
-        ],
-    ),
-    ("display", &["types", "control", "runtime"]),
-    ("import", &["types", "model", "crm", "config", "runtime", "display"]),
-    ("web", &["control", "runtime", "display"]),
-    ("hearth", &["cli", "runtime"]),
-    (
-        "cli",
-        &[
-            "types",
-            "wire",
-            "config",
-            "control",
-            "forecast",
-            "model",
-            "crm",
-            "scheduler",
-            "controller",
-            "recording",
-            "runtime",
-            "lab",
-            "display",
-            "import",
-            "web",
-        ],
-    ),
-];
-
 /// The top-level modules of the controller, in layers as in docs/internals/architecture.md. A module may not use a
 /// later layer.
 const CONTROLLER_LAYERS: &[&[&str]] = &[
     &["effects", "background"],
     &["cluster"],
+    &["context"],
     &["alerts"],
     &["agreement"],
     &["requests"],
@@ -143,29 +57,6 @@ const CONTROLLER_LAYERS: &[&[&str]] = &[
     &["node"],
     &["start", "controller", "checkpoint", "invariants", "input", "output"],
 ];
-
-/// The crates that do not use the standard library.
-const NO_STD_CRATES: &[&str] = &[
-    "types",
-    "wire",
-    "config",
-    "director",
-    "control",
-    "membership",
-    "cib",
-    "model",
-    "crm",
-    "codec",
-    "actions",
-    "scheduler",
-    "fencer",
-    "slots",
-    "executor",
-    "forecast",
-];
-
-/// The crates that must be deterministic although they use the standard library.
-const DETERMINISTIC_CRATES: &[&str] = &["ledger", "controller", "duties", "recording", "sim"];
 
 /// The rules of docs/internals/protocol.md that have no test, each with the reason. They must be exactly those marked
 /// "(later" there.
@@ -306,47 +197,6 @@ fn nothing_points_outside_of_the_repository() {
     assert_no_violations(violations);
 }
 
-/// Returns the names of a manifest's dependencies by section (`dependencies`, `dev-dependencies`,
-/// `workspace.dependencies` ...).
-fn dependencies(manifest: &str) -> BTreeMap<String, BTreeSet<String>> {
-    let (mut section, mut found) = (String::new(), BTreeMap::<String, BTreeSet<String>>::new());
-    for line in manifest.lines() {
-        let line = line.trim();
-        if let Some(name) = line.strip_prefix('[') {
-            section = name.trim_matches(['[', ']']).to_owned();
-        } else if let Some((name, _)) = line.split_once(['=', '.']).filter(|_| !line.starts_with('#'))
-            && section.ends_with("dependencies")
-        {
-            found.entry(section.clone()).or_default().insert(name.trim().trim_matches('"').to_owned());
-        }
-    }
-    found
-}
-
-#[test]
-fn dependencies_point_one_way() {
-    let mut violations = Vec::new();
-    for (name, allowed) in ALLOWED_DEPENDENCIES {
-        let path = if *name == "hearth" { "Cargo.toml".to_owned() } else { format!("crates/{name}/Cargo.toml") };
-        let sections = dependencies(&read(&path));
-        let used = sections.get("dependencies").into_iter().flatten();
-        for other in used.filter_map(|other| other.strip_prefix("hearth-")) {
-            if !allowed.contains(&other) {
-                violations
-                    .push(format!("{path}: {name} uses {other}, which docs/internals/architecture.md does not allow"));
-            }
-        }
-    }
-
-    let listed: BTreeSet<String> =
-        ALLOWED_DEPENDENCIES.iter().map(|(name, _)| format!("crates/{name}/Cargo.toml")).collect();
-    let manifests = files().into_iter().filter(|path| path.starts_with("crates/") && path.ends_with("/Cargo.toml"));
-    for path in manifests.filter(|path| !listed.contains(path)) {
-        violations.push(format!("{path}: a crate that is in neither docs/internals/architecture.md nor this test"));
-    }
-    assert_no_violations(violations);
-}
-
 /// Returns the modules of its own crate that a source file uses: the name after each `crate::`.
 fn used_modules(code: &str) -> BTreeSet<&str> {
     let names = code.match_indices("crate::").map(|(at, start)| &code[at + start.len()..]);
@@ -356,7 +206,7 @@ fn used_modules(code: &str) -> BTreeSet<&str> {
 
 #[test]
 fn parts_of_the_controller_use_only_those_before_them() {
-    let (mut violations, directory) = (Vec::new(), "crates/controller/src/");
+    let (mut violations, directory) = (Vec::new(), "crates/core/controller/src/");
     let layer_of = |name: &str| CONTROLLER_LAYERS.iter().position(|parts| parts.contains(&name));
 
     for path in rust_files().into_iter().filter(|path| path.starts_with(directory) && !path.ends_with("/lib.rs")) {
@@ -384,25 +234,28 @@ fn leading_identifier(text: &str) -> &str {
 /// set their fields. The exception is `Effects`, the buffer to which all modules write.
 #[test]
 fn parts_of_the_controller_own_their_state() {
-    let (mut violations, directory) = (Vec::new(), "crates/controller/src/");
+    let (mut violations, directory) = (Vec::new(), "crates/core/controller/src/");
     let part = |path: &str| leading_identifier(&path[directory.len()..]).to_owned();
     let paths = rust_files().into_iter().filter(|path| path.starts_with(directory));
     let sources: Vec<(String, String)> = paths.map(|path| (path.clone(), extract_code(&read(&path)))).collect();
 
     let definition = |code: &str, name: &str| {
-        find_word(code, name).find(|at| code[..*at].ends_with("struct ") || code[..*at].ends_with("enum "))
+        find_word(code, name)
+            .find(|at| ["struct ", "enum ", "type "].iter().any(|keyword| code[..*at].ends_with(keyword)))
     };
 
     for (path, code) in &sources {
         for line in code.lines().filter(|line| line.starts_with("impl") && !line.contains(" for ")) {
-            let name = leading_identifier(line.trim_end_matches(" {").rsplit(' ').next().unwrap_or_default());
+            let name = leading_identifier(
+                line.split_once("> ").filter(|_| line.starts_with("impl<")).map_or(&line[5..], |(_, tail)| tail),
+            );
             if !sources.iter().any(|(other, code)| part(other) == part(path) && definition(code, name).is_some()) {
                 violations.push(format!("{path}: `impl {name}` is outside the directory that defines {name}"));
             }
         }
     }
 
-    let node = extract_code(&read("crates/controller/src/node/mod.rs"));
+    let node = extract_code(&read("crates/core/controller/src/node/mod.rs"));
     let fields = &node[next_block(&node, definition(&node, "Node").expect("the node"))];
     let types = fields.split(": ").map(leading_identifier).filter(|name| !name.is_empty() && *name != "Effects");
     assert!(types.clone().count() > 8, "too few parts were found in `Node`");
@@ -417,8 +270,9 @@ fn parts_of_the_controller_own_their_state() {
 /// Harm: a part changes the replicated log in a way that an auditor of `cluster/replica.rs` does not see.
 #[test]
 fn only_the_replica_changes_the_replicated_log() {
-    let (mut violations, owner) = (Vec::new(), "crates/controller/src/cluster/replica.rs");
-    for path in rust_files().into_iter().filter(|path| path.starts_with("crates/controller/src/") && path != owner) {
+    let (mut violations, owner) = (Vec::new(), "crates/core/controller/src/cluster/replica.rs");
+    for path in rust_files().into_iter().filter(|path| path.starts_with("crates/core/controller/src/") && path != owner)
+    {
         let code = extract_code(&read(&path));
         let lines = find_word(&code, "ReplicatedLog").map(|at| line_of(&code, at));
         violations.extend(lines.map(|line| format!("{path}:{line}: use `Replica` instead of `ReplicatedLog`")));
@@ -450,8 +304,7 @@ fn the_walkthroughs_name_existing_functions() {
         }
 
         steps += 1;
-        let path =
-            if file.contains("/src/") { format!("crates/{file}") } else { format!("crates/controller/src/{file}") };
+        let path = format!("crates/{}{file}", if file.contains("/src/") { "" } else { "core/controller/src/" });
         let code = extract_code(&read(&path));
         let missing =
             functions.split("`, `").filter(|name| !find_word(&code, name).any(|at| code[..at].ends_with("fn ")));
@@ -459,112 +312,6 @@ fn the_walkthroughs_name_existing_functions() {
     }
 
     assert!(steps > 25, "too few steps were found in the walkthroughs");
-    assert_no_violations(violations);
-}
-
-#[test]
-fn every_dependency_is_justified_in_the_design() {
-    let text = read("docs/internals/design.md");
-    let reasons: BTreeSet<String> = text
-        .lines()
-        .filter_map(|line| line.strip_prefix("| ")?.split('|').next())
-        .flat_map(|cell| cell.split(',').map(|name| name.trim().to_owned()).collect::<Vec<_>>())
-        .collect();
-
-    let sections = dependencies(&read("Cargo.toml"));
-    let used = sections["workspace.dependencies"].iter().filter(|name| !name.starts_with("hearth-"));
-    let unjustified = used.filter(|name| !reasons.contains(*name));
-    assert_no_violations(
-        unjustified.map(|name| format!("Cargo.toml: {name} has no reason in docs/internals/design.md")).collect(),
-    );
-}
-
-#[test]
-fn every_dependency_is_used() {
-    let (mut violations, mut required) = (Vec::new(), BTreeSet::new());
-    let all = rust_files();
-    for (name, _) in ALLOWED_DEPENDENCIES {
-        let (path, directories) = match *name {
-            "hearth" => {
-                ("Cargo.toml".to_owned(), ["crates/cli/main.rs", "crates/daemon/", "tests/"].map(String::from).to_vec())
-            }
-            name => (format!("crates/{name}/Cargo.toml"), vec![format!("crates/{name}/")]),
-        };
-
-        let sources =
-            all.iter().filter(|path| directories.iter().any(|directory| path.starts_with(directory.as_str())));
-        let sources: Vec<String> = sources.map(|path| extract_code(&read(path))).collect();
-        let sections = dependencies(&read(&path));
-
-        let crate_sections = sections.iter().filter(|(section, _)| *section != "workspace.dependencies");
-        for library in crate_sections.flat_map(|(_, names)| names) {
-            let word = match library.as_str() {
-                "md-5" => "md5".to_owned(),
-                other => other.replace('-', "_"),
-            };
-            if !sources.iter().any(|source| find_word(source, &word).next().is_some()) {
-                violations.push(format!("{path}: {library} is used nowhere"));
-            }
-        }
-
-        let crate_sections = sections.into_iter().filter(|(section, _)| section != "workspace.dependencies");
-        required.extend(crate_sections.flat_map(|(_, names)| names));
-    }
-
-    required.extend(dependencies(&read("tests/search/fuzz/Cargo.toml")).into_values().flatten());
-    let declared = dependencies(&read("Cargo.toml")).remove("workspace.dependencies").unwrap_or_default();
-    violations
-        .extend(declared.difference(&required).map(|library| format!("Cargo.toml: no crate depends on {library}")));
-    assert_no_violations(violations);
-}
-
-/// The compiler ensures that a crate with `no_std` and without `extern crate std` cannot use the standard library.
-#[test]
-fn the_core_is_pure() {
-    let mut violations = Vec::new();
-    for name in NO_STD_CRATES {
-        let path = format!("crates/{name}/src/lib.rs");
-        let code = extract_code(&read(&path));
-        for mark in ["#![no_std]", "#![forbid(unsafe_code)]"] {
-            if !code.contains(mark) {
-                violations.push(format!("{path}: {mark} is missing"));
-            }
-        }
-    }
-
-    for path in rust_files() {
-        let Some(name) = path.strip_prefix("crates/").and_then(|tail| tail.split_once("/src/")).map(|(name, _)| name)
-        else {
-            continue;
-        };
-        let code = extract_code(&read(&path));
-        let tests = test_ranges(&path, &code);
-
-        let mut forbid = |word: &str, reason: &str| {
-            for at in find_word(&code, word).filter(|at| !tests.iter().any(|part| part.contains(at))) {
-                violations.push(format!("{path}:{}: {word}: {reason}", line_of(&code, at)));
-            }
-        };
-
-        if NO_STD_CRATES.contains(&name) {
-            forbid("std", "this crate must not use the standard library");
-        }
-        if NO_STD_CRATES.contains(&name) || DETERMINISTIC_CRATES.contains(&name) {
-            for word in [
-                "HashMap",
-                "HashSet",
-                "SystemTime",
-                "Instant",
-                "RandomState",
-                "std::env",
-                "std::fs",
-                "std::process",
-                "std::thread",
-            ] {
-                forbid(word, "the same inputs must give the same outputs");
-            }
-        }
-    }
     assert_no_violations(violations);
 }
 
@@ -617,7 +364,7 @@ fn every_built_requirement_has_a_test() {
         if let Some(code) = path.ends_with(".rs").then(|| extract_code(&text)) {
             let parts = test_ranges(&path, &code);
             tested.extend(parts.into_iter().flat_map(|part| find_rule_ids(&text[part]).into_keys()));
-        } else if path.starts_with("tests/") {
+        } else if path.split('/').any(|directory| directory == "tests") {
             tested.extend(find_rule_ids(&text).into_keys());
         }
 

@@ -3,10 +3,10 @@
 //!
 //! The locking protocol is the daemon's real code, `hearth_slots::DiskLock`.
 
+use crate::disk_state::{LockThread, PathMode};
 use crate::layout::ms;
 use crate::mutant::Mutant;
 use crate::queue::SimEvent;
-use crate::shared_disk::PathMode;
 use crate::world::Simulator;
 use hearth_controller::{Input, TiebreakerCommand, TiebreakerResponse};
 use hearth_slots::{
@@ -21,20 +21,6 @@ const ACCESS_TIME: Duration = ms(5);
 const SLOW_ACCESS_TIME: Duration = ms(60);
 /// The interval at which an access is retried while the path hangs or the node is frozen.
 const POLL_INTERVAL: Duration = ms(20);
-
-/// The daemon's thread that operates the disk lock.
-#[derive(Clone)]
-pub(crate) struct LockThread {
-    incarnation: u64,
-    lock: DiskLock,
-    command: TiebreakerCommand,
-    /// The attempt in progress: the number of its command, and its request.
-    attempt: Option<(u64, DiskLockRequest)>,
-    /// The number of the latest scheduled wakeup. Older wakeups are ignored.
-    wakeup: u64,
-    /// True if the last read found the lock free. Only [`Mutant::LocksAfterOneRead`] uses this.
-    found_free: bool,
-}
 
 impl Simulator {
     pub(crate) fn handle_tiebreaker_command(&mut self, node: usize, command: Option<TiebreakerCommand>) {

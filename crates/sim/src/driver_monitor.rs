@@ -4,29 +4,11 @@
 use crate::agent::RunningOp;
 use crate::crm::service::is_service;
 use crate::layout::ms;
-use crate::queue::SimEvent;
+use crate::queue::{DriverMonitor, SimEvent};
 use crate::world::Simulator;
 use hearth_controller::Input;
-use hearth_types::{OpAction, OpId, OpOutcome, ResourceSpec};
+use hearth_types::{OpAction, OpOutcome};
 use std::sync::Arc;
-
-/// A monitor or probe that a driver repeats.
-#[derive(Clone, Debug)]
-pub struct DriverMonitor {
-    /// The node on which the monitor runs.
-    pub node: usize,
-    /// The incarnation of the daemon for which the monitor runs.
-    pub incarnation: u64,
-    /// The simulator's key of the operation after which this monitor began. The monitor stops once a later operation on
-    /// the resource replaces that key.
-    pub key: u64,
-    /// The daemon's id of the operation after which this monitor began.
-    pub id: OpId,
-    /// A monitor for a running resource, or a probe for a stopped one.
-    pub action: OpAction,
-    /// The resource that is checked.
-    pub spec: Arc<ResourceSpec>,
-}
 
 impl Simulator {
     /// Starts to repeat a monitor or probe after an operation of the current daemon has ended. Returns false if the

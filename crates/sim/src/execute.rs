@@ -140,7 +140,7 @@ impl Simulator {
         self.schedule(ms(3), SimEvent::ChangeNodeList { node, incarnation, id, change, commit });
     }
 
-    fn handle_reply(&mut self, node: usize, token: u64, reply: hearth_control::Reply, more: bool) {
+    fn handle_reply(&mut self, node: usize, token: u64, reply: hearth_api::Reply, more: bool) {
         if self.site.mutant == Some(Mutant::NeverAnswers) {
             return;
         }
@@ -170,7 +170,7 @@ impl Simulator {
 
     /// Schedules `hearth release`, for a mutant that ends every quarantine at once.
     fn schedule_release(&mut self, node: usize, name: &str, delay: Duration) {
-        let request = hearth_control::Request::Release { name: name.to_owned() };
+        let request = hearth_api::Request::Release { name: name.to_owned() };
         self.schedule(delay, SimEvent::RepeatRequest { node, request, remaining: 0 });
     }
 

@@ -3,7 +3,7 @@
 use crate::act::{FeatureAct, ProgramMode};
 use crate::kernel::ActiveResource;
 use crate::{Mutant, Simulator};
-use hearth_control::Request;
+use hearth_api::Request;
 
 impl Simulator {
     pub(crate) fn act_on_feature(&mut self, node: usize, act: &FeatureAct) {

@@ -16,15 +16,6 @@ use std::time::Duration;
 /// The time for which a power strip stays off during a `reboot`.
 const STRIP_REBOOT_OFF_TIME: Duration = ms(300);
 
-/// The power strip that feeds one power supply of a node.
-#[derive(Clone, Copy, Debug)]
-pub struct PowerStrip {
-    /// True if the strip delivers power.
-    pub on: bool,
-    /// The behaviour of the strip.
-    pub mode: SwitchMode,
-}
-
 impl Simulator {
     /// Replaces the fence devices with a single one like `fence_scsi`, which every node can use against every other.
     /// Must be called before any daemon starts.

@@ -3,17 +3,15 @@
 use crate::act::{Act, SwitchMode};
 use crate::agent::AgentFault;
 use crate::disk::DiskMode;
+use crate::faults::rare::WATCHDOG_TIMEOUT;
 use crate::faults::{features, flapping, node_list, rare, restores, stuck, timers, unprobed_freeze};
 use crate::layout::{Layout, LinkKind, address, filesystem, group, ms, script};
 use crate::rng::Rng;
-use crate::swarm::{Run, Step};
+use crate::run::{Run, Step};
 use hearth_types::{GroupSpec, RELEASED_WIRE_VERSION, ResourceSpec};
 use hearth_wire::NEWEST_VERSION;
 use std::time::Duration;
 
-/// The timeout of the simulated watchdogs. This timeout plus one lease is less than four seconds, so that resets occur
-/// within a run.
-pub(crate) const WATCHDOG_TIMEOUT: Duration = ms(3000);
 /// The maximum number of times that a node's carrier returns in one run. Each return doubles the time that the daemon
 /// waits before it trusts the carrier again.
 const CARRIER_FLAPS_MAX: u32 = 2;

@@ -5,13 +5,13 @@
 use crate::act::{Act, FeatureAct, SwitchMode};
 use crate::check;
 use crate::disk::DiskMode;
+use crate::disk_state::PathMode;
 use crate::faults::node_list;
 use crate::layout::ms;
-use crate::shared_disk::PathMode;
+use crate::run::{RECOVERY_TIMEOUT, Run};
 use crate::site::Site;
-use crate::swarm::{RECOVERY_TIMEOUT, Run};
 use crate::world::Simulator;
-use hearth_control::Request;
+use hearth_api::Request;
 use hearth_controller::ClusterState;
 use hearth_types::{GroupSpec, NodeName, ResourceId};
 use hearth_wire::NEWEST_VERSION;

@@ -4,19 +4,20 @@ use crate::act::SwitchMode;
 use crate::agent::{Agents, RunningOp};
 use crate::clock::Clock;
 use crate::disk::Disk;
-use crate::duties::{DutyDriver, ExternalPrograms};
-use crate::fencing::PowerStrip;
+use crate::disk_state::SharedDiskAccess;
+use crate::duty_state::{DutyDriver, ExternalPrograms};
 use crate::kernel::Kernel;
+use crate::layout::ms;
 use crate::rng::Rng;
-use crate::shared_disk::SharedDiskAccess;
 use crate::versions::{Installation, VersionStore};
 use crate::world::results::PendingResults;
+use hearth_api::{Reply, Status};
 use hearth_config::Config;
-use hearth_control::{Reply, Status};
 use hearth_controller::{Controller, Event, Input, InvariantChecker, PersistBarrier};
 use hearth_types::{EpochName, LinkId, NodeName, ResourceId, Timestamp};
 use hearth_wire::KeyRing;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 /// The epoch and membership that a node announced in its latest heartbeat.
 #[derive(Clone, Debug, PartialEq)]
@@ -341,3 +342,15 @@ impl Host {
         self.ops.retain(|_, op| op.spec.address().is_none());
     }
 }
+
+/// The power strip that feeds one power supply of a node.
+#[derive(Clone, Copy, Debug)]
+pub struct PowerStrip {
+    /// True if the strip delivers power.
+    pub on: bool,
+    /// The behaviour of the strip.
+    pub mode: SwitchMode,
+}
+
+/// The interval at which a watchdog is checked, and so the longest delay of its reset.
+pub(crate) const WATCHDOG_INTERVAL: Duration = ms(100);

@@ -1,6 +1,7 @@
 //! The state of a node's kernel: addresses with their lifetimes, the address gate, and the resources that agents have
 //! started.
 
+use crate::crm::parameters::ServiceParams;
 use hearth_types::{ResourceId, ResourceSpec, Timestamp};
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
@@ -62,7 +63,7 @@ pub struct Kernel {
     /// The anycast addresses, each with the end of its lifetime.
     pub anycast: BTreeMap<std::net::IpAddr, Timestamp>,
     /// The services of the simulated OCF agents, by primitive. These services are not in `running`.
-    pub services: BTreeMap<String, crate::crm::service::Service>,
+    pub services: BTreeMap<String, Service>,
 }
 
 impl Kernel {
@@ -99,4 +100,11 @@ impl Kernel {
         self.anycast.clear();
         self.services.clear();
     }
+}
+
+/// A running service.
+#[derive(Clone, Copy, Debug)]
+pub struct Service {
+    pub(crate) params: ServiceParams,
+    pub(super) promoted: bool,
 }

@@ -2,7 +2,7 @@
 
 use hearth_config::{
     AlertScript, Alerts, ClusterConfig, CompiledModel, Config, FenceDevice, FenceKind, Fencing, HeartbeatPath, Keys,
-    Logging, Permits, PingTarget, SelfFence, Timing, WatchdogDevice,
+    Permits, PingTarget, SelfFence, Timing, WatchdogDevice,
 };
 use hearth_types::{
     AddressSpec, AgentClass, AutoFailback, FailurePolicy, GroupId, GroupSpec, NodeName, OnStopFail, OpTimeouts,
@@ -374,7 +374,6 @@ impl Layout {
             scripts: Vec::new(),
             cluster: ClusterConfig {
                 name: "sim".into(),
-                local: self.names[node].clone(),
                 permits: self.permits(nodes.len()),
                 tiebreaker_disk: self.tiebreaker_device(nodes.len()),
                 nodes,
@@ -388,10 +387,8 @@ impl Layout {
                 watchdog: self.watchdog.map(|timeout| WatchdogDevice { device: "/dev/watchdog".into(), timeout }),
                 self_fence: self.self_fence.map(|within| SelfFence { within: Some(within) }),
                 record: None,
-                wire_version: hearth_wire::NEWEST_VERSION,
-                logging: Logging::default(),
-                env: BTreeMap::new(),
                 alerts: self.alerts(),
+                ..ClusterConfig::new(self.names[node].clone())
             },
             resources: ResourceModel {
                 groups: self.variants[variant].clone(),

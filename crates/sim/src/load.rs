@@ -2,7 +2,7 @@
 //! of every input, and decides what to measure.
 
 use crate::layout::{Layout, address, group, ms, script, us};
-use hearth_control::{GroupSelector, Request};
+use hearth_api::{GroupSelector, Request};
 use hearth_controller::{BarrierAction, Carrier, Controller, Input, Output, PersistBarrier, Start};
 use hearth_types::{Incarnation, LinkId, NodeIdentity, OpAction, OpOutcome, OpResult, ResourceId, Timestamp};
 use hearth_wire::Message;

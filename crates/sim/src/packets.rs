@@ -7,7 +7,7 @@ use crate::mutant::Mutant;
 use crate::network::{CapturedPacket, PacketSize};
 use crate::queue::{PacketPayload, SimEvent};
 use crate::world::Simulator;
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_controller::Input;
 use hearth_types::{Incarnation, LinkId, MessageNumber, Timestamp};
 use hearth_wire::{AuthMethod, KeyRing, Message, PacketErrorKind};

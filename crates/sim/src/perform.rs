@@ -10,7 +10,7 @@ use crate::mutant::Mutant;
 use crate::network::LinkQuality;
 use crate::queue::SimEvent;
 use crate::world::Simulator;
-use hearth_control::{GroupSelector, Request};
+use hearth_api::{GroupSelector, Request};
 use hearth_controller::{AddressChange, Input};
 use hearth_types::ResourceId;
 use std::time::Duration;

@@ -3,11 +3,12 @@
 use crate::act::SwitchMode;
 use crate::check::Observation;
 use crate::crm::JournalFact;
+use crate::host::WATCHDOG_INTERVAL;
 use crate::layout::{ms, us};
 use crate::mutant::Mutant;
 use crate::queue::SimEvent;
 use crate::world::Simulator;
-use hearth_control::{Request, ResourceAction};
+use hearth_api::{Request, ResourceAction};
 use hearth_controller::Input;
 use hearth_types::Timestamp;
 use std::time::Duration;
@@ -17,9 +18,6 @@ const BOOT_TIME: Duration = ms(800);
 
 /// The time that a thawed daemon needs to reach its backlog.
 const WAKE_DELAY: Duration = us(50);
-
-/// The interval at which a watchdog is checked, and so the longest delay of its reset.
-pub(crate) const WATCHDOG_INTERVAL: Duration = ms(100);
 
 /// The time for which the socket buffers (200 KB, a few hundred packets) hold incoming packets. After a longer freeze,
 /// they may have overflowed.

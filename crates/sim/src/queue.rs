@@ -1,12 +1,12 @@
 //! The queue of scheduled events, ordered by time.
 
-use crate::driver_monitor::DriverMonitor;
-use hearth_control::Request;
+use hearth_api::Request;
 use hearth_controller::{SlotRead, TiebreakerResponse};
-use hearth_types::{AlertId, FenceId, LinkId, ResourceId, Timestamp};
+use hearth_types::{AlertId, FenceId, LinkId, OpAction, OpId, ResourceId, ResourceSpec, Timestamp};
 use hearth_wire::Message;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The contents of a packet in transit.
@@ -136,4 +136,22 @@ impl EventQueue {
         self.free_slots.push(slot);
         self.slots[slot].take()
     }
+}
+
+/// A monitor or probe that a driver repeats.
+#[derive(Clone, Debug)]
+pub struct DriverMonitor {
+    /// The node on which the monitor runs.
+    pub node: usize,
+    /// The incarnation of the daemon for which the monitor runs.
+    pub incarnation: u64,
+    /// The simulator's key of the operation after which this monitor began. The monitor stops once a later operation on
+    /// the resource replaces that key.
+    pub key: u64,
+    /// The daemon's id of the operation after which this monitor began.
+    pub id: OpId,
+    /// A monitor for a running resource, or a probe for a stopped one.
+    pub action: OpAction,
+    /// The resource that is checked.
+    pub spec: Arc<ResourceSpec>,
 }

@@ -1,6 +1,8 @@
 //! Formats a failure: the violations, the command that reproduces them, and the timeline of the shrunk run.
 
-use crate::swarm::{self, Run, Verdict};
+use crate::run::Run;
+use crate::swarm;
+use crate::swarm::Verdict;
 use std::fmt::Write as _;
 
 /// Returns the first violation as one line, or an empty string if there is none.

@@ -5,97 +5,16 @@
 //! access times.
 
 use crate::check::Observation;
-use crate::disk_lock::LockThread;
+use crate::disk_state::{PathMode, PendingFence};
 use crate::layout::ms;
 use crate::mutant::Mutant;
 use crate::queue::SimEvent;
 use crate::world::Simulator;
 use hearth_config::SLOT_IO_TIMEOUT;
 use hearth_controller::{Input, SlotCommand, SlotRead};
-use hearth_slots::{BlockDevice, DeviceError, DiskFencer, ResetSettings, WatchdogKind};
-use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
-use std::collections::BTreeMap;
+use hearth_slots::{DiskFencer, ResetSettings, WatchdogKind};
+use hearth_types::{FenceId, FenceTask, Timestamp};
 use std::time::Duration;
-
-/// The behaviour of a node's path to the shared disk.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum PathMode {
-    /// An access takes a few milliseconds.
-    #[default]
-    Works,
-    /// A slot read or a fence command takes 1.5 s.
-    Slow,
-    /// An access never completes.
-    Hangs,
-    /// Every access fails at once.
-    Broken,
-}
-
-/// A fence command that is waiting for the shared disk.
-#[derive(Clone)]
-pub struct PendingFence {
-    target: NodeName,
-    task: FenceTask,
-    began_at: Timestamp,
-    last_packet_at: Option<Timestamp>,
-}
-
-/// One node's path to the shared disk, and the state of the daemon threads that use it.
-#[derive(Clone, Default)]
-pub struct SharedDiskAccess {
-    /// The behaviour of the path.
-    pub path: PathMode,
-    /// True if a poison pill was written to this node's slot since it booted.
-    pub poisoned: bool,
-    /// The daemon's fencing thread, with the incarnation that it belongs to.
-    fencer: Option<(u64, DiskFencer)>,
-    command: Option<SlotCommand>,
-    pending: BTreeMap<FenceId, PendingFence>,
-    /// The daemon's thread for the disk lock.
-    pub(crate) lock_thread: Option<LockThread>,
-}
-
-impl SharedDiskAccess {
-    /// Discards the state that belonged to the daemon.
-    pub fn discard_daemon_state(&mut self) {
-        *self = SharedDiskAccess { path: self.path, poisoned: self.poisoned, ..SharedDiskAccess::default() };
-    }
-}
-
-/// The contents of the shared disk.
-#[derive(Clone)]
-pub struct SharedDisk(Vec<u8>);
-
-impl SharedDisk {
-    /// Returns an initialised disk with a slot for each owner.
-    pub fn new(owners: &[NodeName]) -> SharedDisk {
-        let slots = owners.len() as u16;
-        let mut disk = SharedDisk(vec![0; hearth_slots::required_disk_size(slots) as usize]);
-        // Writing to memory cannot fail.
-        let _ = hearth_slots::init_disk(&mut disk, [1; 16], slots, owners);
-        disk
-    }
-}
-
-impl BlockDevice for SharedDisk {
-    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), DeviceError> {
-        let stored = self
-            .0
-            .get(offset as usize..offset as usize + buffer.len())
-            .ok_or_else(|| DeviceError::new("beyond the end"))?;
-        buffer.copy_from_slice(stored);
-        Ok(())
-    }
-
-    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), DeviceError> {
-        let stored = self
-            .0
-            .get_mut(offset as usize..offset as usize + bytes.len())
-            .ok_or_else(|| DeviceError::new("beyond the end"))?;
-        stored.copy_from_slice(bytes);
-        Ok(())
-    }
-}
 
 /// The interval at which a daemon reads its slot.
 const POLL_INTERVAL: Duration = ms(1000);

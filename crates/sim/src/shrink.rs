@@ -1,6 +1,8 @@
 //! Shrinks a failing run by removing acts and shortening waits until nothing more can be removed.
 
-use crate::swarm::{self, Run, Verdict};
+use crate::run::Run;
+use crate::swarm;
+use crate::swarm::Verdict;
 use std::time::Duration;
 
 /// The maximum number of simulation runs that shrinking may execute.

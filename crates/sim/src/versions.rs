@@ -3,7 +3,7 @@
 use crate::layout::ms;
 use crate::queue::SimEvent;
 use crate::{Mutant, Simulator};
-use hearth_control::{Reply, Request};
+use hearth_api::{Reply, Request};
 use hearth_controller::{Input, ReloadPrecedence};
 use hearth_types::{ConfigVersion, VersionKind};
 use std::collections::BTreeSet;

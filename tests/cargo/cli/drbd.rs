@@ -43,10 +43,9 @@ fn run_handler(
             match serde_json::from_str(&line) {
                 Err(_) => break,
                 Ok(_) if number == 0 => {}
-                Ok(hearth_control::Request::Attribute { of, name, value, .. }) => {
-                    let view = |value| {
-                        json!(hearth_control::AttributeView { of, name: name.clone(), value, is_pending: true })
-                    };
+                Ok(hearth_api::Request::Attribute { of, name, value, .. }) => {
+                    let view =
+                        |value| json!(hearth_api::AttributeView { of, name: name.clone(), value, is_pending: true });
                     let new = view(value.clone().unwrap_or_default());
                     let is_same = |entry: &Value| ["of", "node", "name"].iter().all(|key| entry[key] == new[key]);
                     if !attributes.iter().any(|entry| is_same(entry) && entry["value"] == new["value"]) {

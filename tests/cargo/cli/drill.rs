@@ -1,7 +1,7 @@
 //! Tests of `hearth drill` against a mock daemon: the measured downtime, and the restoration of the original placement.
 
 use super::daemon::replies;
-use hearth_control::{Reply, Request, Status};
+use hearth_api::{Reply, Request, Status};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io::{BufRead, BufReader, Write};

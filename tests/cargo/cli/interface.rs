@@ -2,7 +2,7 @@
 //! unresponsive daemon.
 
 use super::daemon::{MockBehavior, MockDaemon, load_reply, replies};
-use hearth_control::{Reply, Status};
+use hearth_api::{Reply, Status};
 use std::io::Write;
 use std::os::unix::net::UnixListener;
 use std::os::unix::process::CommandExt;
@@ -53,7 +53,7 @@ fn every_json_field_is_documented() {
     let mut checked = 0;
 
     for source in ["status.rs", "status/counters.rs", "reply.rs"] {
-        let path = format!("{}/crates/control/src/{source}", env!("CARGO_MANIFEST_DIR"));
+        let path = format!("{}/crates/core/api/src/{source}", env!("CARGO_MANIFEST_DIR"));
         let mut prefix = None;
         let mut is_hidden = false;
         let mut renamed = None;

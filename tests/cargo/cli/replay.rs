@@ -314,7 +314,7 @@ fn timeline_shows_stored_events_unchanged() {
     let state = tempfile::tempdir().unwrap();
     ["events", "recording"].iter().for_each(|name| std::fs::create_dir(state.path().join(name)).unwrap());
     let sample =
-        &std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cargo/stored/events-1.jsonl")).unwrap();
+        &std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cargo/cli/events-1.jsonl")).unwrap();
     let stored: Vec<serde_json::Value> = sample.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     std::fs::write(state.path().join("events/current.jsonl"), sample).unwrap();
     let incarnation = Incarnation(stored[0]["run"].as_str().unwrap().parse().unwrap());

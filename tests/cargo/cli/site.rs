@@ -1,7 +1,7 @@
 //! A mock daemon with a changeable status, and a `hearth web` process that is connected to it.
 
 use super::daemon::replies;
-use hearth_control::{Reply, Request, Status};
+use hearth_api::{Reply, Request, Status};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::os::unix::net::{UnixListener, UnixStream};

@@ -200,7 +200,7 @@ fn rules_dashboard_and_manual_use_only_existing_metrics() {
         tokens.map(|name| name.trim_end_matches("_bucket").trim_end_matches("_sum").to_owned()).collect::<BTreeSet<_>>()
     };
 
-    let source = read("crates/web/src/metrics.rs");
+    let source = read("crates/programs/web/src/metrics.rs");
     let metrics =
         names(&source[source.find("fn metrics").expect("the code")..source.find("#[cfg(test)]").expect("tests")]);
     assert!(metrics.len() > 10, "{metrics:?}");

@@ -2,7 +2,7 @@
 
 use crate::driver::Browser;
 use crate::pair::{SHOP_GROUP_ID, WebPair, group_owners};
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::Cluster;
 use std::path::Path;
 use std::process::Command;

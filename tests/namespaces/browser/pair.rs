@@ -1,6 +1,6 @@
 //! A real pair, web1 and web2, with the groups shop and mail, whose services the tests can break.
 
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{Cluster, ConfigFiles, HelperCommand, Programs};
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -41,7 +41,7 @@ fn address_left_by_another_program_is_not_duplicated() {
 
     let remedies = ["ip addr del 10.77.0.50/32 dev eth1", "ip addr del fd77::50/64 dev eth1"];
     testbed.wait_for_status("a", "both conflicts are reported", |status| {
-        let mentions_remedy = |(group, remedy): (&hearth_control::GroupView, &str)| group.reason.contains(remedy);
+        let mentions_remedy = |(group, remedy): (&hearth_api::GroupView, &str)| group.reason.contains(remedy);
         let reported = status.groups.iter().zip(remedies).filter(|pair| mentions_remedy(*pair)).count();
         status.nodes.iter().all(|node| node.online) && reported == 2
     });

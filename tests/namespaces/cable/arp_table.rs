@@ -177,7 +177,7 @@ fn a_file_system_waits_for_a_live_node_but_not_for_its_table_entry() {
     let _responder = start_responder_for_a(&testbed, "broadcast", ADDRESS.into());
 
     testbed.cluster.lab.freeze("a").unwrap();
-    let mentions_evidence = |group: &hearth_control::GroupView| group.reason.contains("a is alive: ");
+    let mentions_evidence = |group: &hearth_api::GroupView| group.reason.contains("a is alive: ");
     testbed.wait_for_status("b", "the file system waits", |status| status.groups.iter().any(mentions_evidence));
 
     testbed.cluster.lab.power_off("a").unwrap();

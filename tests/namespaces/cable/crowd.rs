@@ -2,7 +2,7 @@
 
 use crate::slots::TestSlot;
 use crate::testbed::{ADDRESS, ADDRESS_LINE, ECHO_PORT, host_disk_root, ms, programs};
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{Client, Cluster, ConfigFiles, Observer, StallMeter, millis, now, wait_until};
 use std::net::SocketAddr;
 use std::time::Duration;

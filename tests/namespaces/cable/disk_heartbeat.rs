@@ -2,7 +2,7 @@
 
 use crate::poison_pill::{create_disk, run_disk_command, shared_disk_path};
 use crate::testbed::{DEADTIME, Testbed, WEB_UDP_PORT, ms, programs};
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{Cluster, ConfigFiles, Net, now};
 
 /// Starts a pair with a group of the address and a service on `a`. Heartbeats use both networks and the disk.

@@ -30,7 +30,7 @@ fn exactly_one_side_of_a_cut_link_continues() {
         let mut attributes = testbed.cluster.status(winner).unwrap().attributes;
         attributes.retain(|attribute| attribute.name == format!("drbd-old-{resource}"));
         let marked_scopes: Vec<_> = attributes.into_iter().map(|attribute| attribute.of).collect();
-        assert_eq!(marked_scopes, [hearth_control::AttributeScope::Node { node: loser.to_owned() }]);
+        assert_eq!(marked_scopes, [hearth_api::AttributeScope::Node { node: loser.to_owned() }]);
         assert_eq!(spawn_handler(&testbed, loser, winner, &resource).wait().unwrap().code(), Some(1));
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::fence;
 use crate::testbed::{ADDRESS_LINE, ECHO_PORT, TIMEOUT, Testbed, programs};
-use hearth_control::{Reply, Request};
+use hearth_api::{Reply, Request};
 use hearth_lab::{ConfigFiles, Net, wait_until};
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;

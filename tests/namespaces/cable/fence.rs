@@ -202,7 +202,7 @@ fn owner_with_two_power_supplies_is_fenced_only_when_both_are_off() {
     let to = testbed.observe_for(ms(500));
     assert_eq!(testbed.sample(from, to).ownership.overlap, 0, "two owners");
 
-    let fence_history = |status: &hearth_control::Status| {
+    let fence_history = |status: &hearth_api::Status| {
         let fencing = status.fencing.clone().unwrap();
         fencing.history.into_iter().map(|entry| (entry.device, entry.task, entry.fenced)).collect::<Vec<_>>()
     };

@@ -101,7 +101,7 @@ fn web_and_mail_servers_share_one_configuration() {
                 testbed.cluster.start(name).unwrap();
             }
 
-            let runs_on = |status: &hearth_control::Status, nodes: [&str; 2]| {
+            let runs_on = |status: &hearth_api::Status, nodes: [&str; 2]| {
                 let owners = status.groups.iter().map(|group| group.node.as_deref());
                 owners.eq(nodes.map(Some)) && status.groups.iter().all(|group| group.state == "started")
             };

@@ -1,7 +1,7 @@
 //! The forecast and its alerts, for a group of resources.crm with a node check, a hook and a service check.
 
 use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed};
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{ConfigFiles, now, wait_until};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! All processes of the owner are stopped for five deadtimes, and then resumed (R-MEM-5).
 
 use crate::testbed::{ADDRESS, DEADTIME, LEASE, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault, ms, record_samples};
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{AddressChange, AddressChangeKind, AddressWatch, PausedThread, millis, now};
 
 /// Freezes and thaws the owner `a`, and records one row for the failover and one for the thaw.

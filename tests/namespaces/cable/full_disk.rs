@@ -1,7 +1,7 @@
 //! A full state disk or run directory prevents no failover, and a disk that cannot be written is reported before it is needed.
 
 use crate::testbed::{ADDRESS_LINE, ECHO_PORT, TIMEOUT, Testbed};
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{ConfigFiles, now, wait_until};
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use crate::figures::record_group_cost;
 use crate::idle::cpu_ns;
 use crate::slots::TestSlot;
 use crate::testbed::{host_disk_root, programs};
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{Cluster, ConfigFiles, StallMeter, millis, now, wait_until};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -58,7 +58,7 @@ impl ManyGroupsPair {
     fn wait_until_all_on(&self, name: &str) -> Status {
         let count_running = |status: &Status| {
             let started =
-                |group: &&hearth_control::GroupView| group.state == "started" && group.node.as_deref() == Some(name);
+                |group: &&hearth_api::GroupView| group.state == "started" && group.node.as_deref() == Some(name);
             status.groups.iter().filter(started).count()
         };
 

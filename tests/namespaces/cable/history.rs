@@ -2,7 +2,7 @@
 //! release can read.
 
 use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed};
-use hearth_control::{RunState, Status, TimelineEvent};
+use hearth_api::{RunState, Status, TimelineEvent};
 use hearth_lab::{ConfigFiles, wait_until};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;

@@ -12,8 +12,8 @@ const HARESOURCES: &str = "a 10.77.0.50/24/eth0 10.88.0.50/24/eth0 VirtualMAC::s
 /// Gives the host the interface of a guest, and collects all changes to its system directories in /run/upper.
 const PREPARE: &str = "set -e; ip link add guest type veth peer name inside
     for name in etc var usr tmp root home opt srv; do
-        [ ! -d /$name ] || mkdir -p /run/upper/$name /run/work/$name
-        [ ! -d /$name ] || mount -t overlay -o lowerdir=/$name,upperdir=/run/upper/$name,workdir=/run/work/$name overlay /$name
+        [ ! -d /$name ] || mkdir -p /run/upper/$name /run/scratch/$name
+        [ ! -d /$name ] || mount -t overlay -o lowerdir=/$name,upperdir=/run/upper/$name,workdir=/run/scratch/$name overlay /$name
     done";
 
 /// Prints one line for each setting and object of the host. Link-local addresses come and go by themselves.
@@ -25,7 +25,7 @@ const LIST: &str = r#"grep -r '' /proc/sys/net 2>/dev/null | grep -v 'conntrack_
         ip $family rule | sed 's/^/rule /'
     done
     nft list tables
-    find /run /mnt/ha.d /mnt/state -mindepth 1 -not -path '/run/work/*' | sed 's|^/mnt/state|/var/lib/hearth|; s/^/file /'"#;
+    find /run /mnt/ha.d /mnt/state -mindepth 1 -not -path '/run/scratch/*' | sed 's|^/mnt/state|/var/lib/hearth|; s/^/file /'"#;
 
 /// The parts of the lines that may differ, the manual's words for them, and whether the difference may outlast a stop.
 const ALLOWED: [(&[&str], &str, bool); 9] = [

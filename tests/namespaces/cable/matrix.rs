@@ -6,7 +6,7 @@ use crate::testbed::{
     ADDRESS_LINE, DEADTIME, ECHO_PORT, FailoverSample, MAX_GAP_WITHOUT_OUTAGE, TIMEOUT, Testbed, ms, record_samples,
     record_samples_with_label,
 };
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{ConfigFiles, Direction, Net, millis, now, wait_until};
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ fn expect_majority_to_serve(testbed: &Testbed, survivors: &[&str], from: u64) {
     for name in survivors {
         let has_settled = |status: &Status| {
             let is_survivor = |node: &str| survivors.contains(&node);
-            let runs_on_survivor = |group: &hearth_control::GroupView| {
+            let runs_on_survivor = |group: &hearth_api::GroupView| {
                 group.state == "started" && group.node.as_deref().is_some_and(is_survivor)
             };
             let membership_matches = status.nodes.iter().all(|node| node.online == is_survivor(&node.name));

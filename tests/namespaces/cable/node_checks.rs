@@ -2,7 +2,7 @@
 //! client uses the service.
 
 use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed, ms};
-use hearth_control::{AttributeScope, AttributeView, Status};
+use hearth_api::{AttributeScope, AttributeView, Status};
 use hearth_lab::{ConfigFiles, Net, now, wait_until};
 use std::time::Duration;
 

@@ -38,7 +38,7 @@ fn third_node_is_added_without_an_outage() {
         ["a", "b"].into_iter().for_each(|name| testbed.cluster.start(name).unwrap());
         ["a", "b"].into_iter().for_each(|name| wait_for_voters(&testbed, name, 2));
 
-        let all_started = |status: &hearth_control::Status| status.groups.iter().all(|group| group.state == "started");
+        let all_started = |status: &hearth_api::Status| status.groups.iter().all(|group| group.state == "started");
         let status = testbed.wait_for_status("a", "the group has started", all_started);
         if status.groups[0].node.as_deref() != Some("a") {
             testbed.run_command("a", &["takeover"]);
@@ -79,7 +79,7 @@ fn fourth_node_is_added_and_removed_without_an_outage() {
         ["a", "b", "c"].into_iter().for_each(|name| testbed.cluster.start(name).unwrap());
         ["a", "b", "c"].into_iter().for_each(|name| wait_for_voters(&testbed, name, 3));
 
-        let all_started = |status: &hearth_control::Status| status.groups.iter().all(|group| group.state == "started");
+        let all_started = |status: &hearth_api::Status| status.groups.iter().all(|group| group.state == "started");
         let status = testbed.wait_for_status("a", "the group has started", all_started);
         if status.groups[0].node.as_deref() != Some("a") {
             testbed.run_command("a", &["takeover"]);

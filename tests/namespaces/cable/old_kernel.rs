@@ -83,7 +83,7 @@ fn a_node_whose_gate_does_not_open_gives_up_its_address_and_is_no_backup() {
         |state| testbed.cluster.lab.host("a").unwrap().run(&["ip", "link", "set", "lo", "arp", state]).unwrap();
     set_arp("off");
     testbed.wait_until_served_by("b", hearth_lab::now());
-    let names_gate = |status: &hearth_control::Status| status.health != "ok" && status.summary.contains("address gate");
+    let names_gate = |status: &hearth_api::Status| status.health != "ok" && status.summary.contains("address gate");
     testbed.wait_for_status("b", "the status names the gate", names_gate);
 
     let drill = || testbed.cluster.run_hearth("a", &["drill", "--dry-run"]).unwrap().stdout;

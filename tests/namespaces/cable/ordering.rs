@@ -258,7 +258,7 @@ fn a_first_start_in_maintenance_mode_keeps_running_services() {
     }
 
     let both_running =
-        |status: &hearth_control::Status| status.groups.iter().filter(|group| group.state == "started").count() == 2;
+        |status: &hearth_api::Status| status.groups.iter().filter(|group| group.state == "started").count() == 2;
     start_node_with_agent(&testbed, "a", "logged", LOGGING_AGENT_SCRIPT);
     wait_for(&testbed, "the probes", || {
         ["volume.levels", "database.levels"].iter().all(|file| !read_lines(&testbed, file).is_empty())

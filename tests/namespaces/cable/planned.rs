@@ -7,7 +7,7 @@ use crate::figures::{record_limit_check, record_requests};
 use crate::testbed::{
     ADDRESS_LINE, ECHO_PORT, FailoverSample, TIMEOUT, Testbed, ms, programs, record_samples, run_count,
 };
-use hearth_control::GroupView;
+use hearth_api::GroupView;
 use hearth_lab::{Client, ConfigFiles, HelperCommand, millis, now, wait_until};
 use nix::sys::signal::Signal;
 use std::collections::BTreeMap;

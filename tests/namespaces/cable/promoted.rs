@@ -113,7 +113,7 @@ pub fn start_node_with_agent(testbed: &Testbed, name: &str, kind: &str, agent: &
 
 /// Waits until the node `name` is promoted, has the address and answers the client.
 fn wait_until_promoted(testbed: &Testbed, name: &str) {
-    let runs_here = |status: &hearth_control::Status, id: &str| {
+    let runs_here = |status: &hearth_api::Status, id: &str| {
         let mut started = status.groups.iter().filter(|group| group.state == "started");
         started.any(|group| group.id == id && group.node.as_deref() == Some(name))
     };
@@ -131,7 +131,7 @@ fn lowering_promoted_max_does_not_demote_the_remaining_primary() {
         |max: usize| format!("primitive db ocf:lab:state op monitor interval=1s\nms dbs db meta promoted-max={max}\n");
     let testbed = Testbed::new(&["a", "b"], ConfigFiles { crm: Some(crm(2)), ..ConfigFiles::default() }, ECHO_PORT);
     start_all_with_agent(&testbed, "state", PROMOTABLE_AGENT_SCRIPT);
-    let holder = |status: &hearth_control::Status, role: &str| {
+    let holder = |status: &hearth_api::Status, role: &str| {
         status.groups.iter().find(|group| group.id == role && group.state == "started")?.node.clone()
     };
     let status = testbed.wait_for_status("a", "both nodes are promoted", |status| {

@@ -3,7 +3,7 @@
 
 use crate::clients::{IPV4_RESOURCE, await_log};
 use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed, ms};
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{ConfigFiles, Net, now, wait_until};
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};

@@ -1,7 +1,7 @@
 //! Tests that a broken backup node degrades the status, and that this prevents no failover.
 
 use crate::testbed::{ECHO_PORT, Testbed};
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{ConfigFiles, Direction, Net};
 
 /// A service that cannot start while `/run/broken` exists.

@@ -123,7 +123,7 @@ fn wait_for_links(testbed: &Testbed, links: &[&str]) {
     for name in ["a", "b"] {
         testbed.wait_for_status(name, &format!("links {links:?} are up"), |status| {
             let peer = status.nodes.iter().find(|node| node.name != name);
-            let all_up = |peer: &hearth_control::NodeView| peer.links.iter().all(|link| link.state == "up");
+            let all_up = |peer: &hearth_api::NodeView| peer.links.iter().all(|link| link.state == "up");
             peer.is_some_and(|peer| {
                 all_up(peer) && peer.links.iter().map(|link| link.name.as_str()).eq(links.iter().copied())
             })

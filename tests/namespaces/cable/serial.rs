@@ -3,7 +3,7 @@
 use crate::testbed::{
     ADDRESS_LINE, ECHO_PORT, FailoverSample, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault, ms, record_samples,
 };
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{ConfigFiles, Net, SerialLine, now};
 use std::time::Duration;
 

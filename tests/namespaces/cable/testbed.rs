@@ -4,7 +4,7 @@
 use crate::bug_check::BugCheck;
 use crate::figures::{FaultRow, record_fault};
 use crate::slots::TestSlot;
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{
     Client, ClientStats, Cluster, ConfigFiles, HelperCommand, Observer, Ownership, Programs, StallMeter, Verdict,
     check_limit, millis, now, wait_until,

@@ -5,7 +5,7 @@
 
 use crate::apply::{SERVER_SCRIPT, edit_config, read_config};
 use crate::testbed::{ECHO_PORT, Testbed};
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{ConfigFiles, now};
 use hearth_sim::Rng;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! R-WIRE-6: a pair is upgraded one daemon at a time, and a downgraded daemon cannot rejoin.
 
 use crate::testbed::{DEADTIME, MAX_GAP_WITHOUT_OUTAGE, TIMEOUT, Testbed, measure_fault};
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{ConfigFiles, now};
 use hearth_wire::NEWEST_VERSION;
 

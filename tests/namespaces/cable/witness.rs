@@ -82,7 +82,7 @@ fn owner_keeps_the_address_when_both_nodes_reach_only_the_witness() {
         let from = testbed.cluster.lab.partition("a", "b").unwrap();
         for (name, other) in [("a", "b"), ("b", "a")] {
             testbed.wait_for_status(name, "all links between the nodes are down", |status| {
-                let all_links_down = |view: &hearth_control::NodeView| view.links.iter().all(|link| link.state != "up");
+                let all_links_down = |view: &hearth_api::NodeView| view.links.iter().all(|link| link.state != "up");
                 status.nodes.iter().any(|view| view.name == other && all_links_down(view))
             });
         }

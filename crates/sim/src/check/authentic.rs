@@ -3,7 +3,7 @@
 
 use super::{Checker, Observation, ViolationReporter};
 use crate::site::Site;
-use hearth_control::Status;
+use hearth_api::Status;
 
 /// Compares a node's status before and after a replayed packet.
 #[derive(Clone, Debug, Default)]

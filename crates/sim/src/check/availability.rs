@@ -7,8 +7,8 @@
 use super::obligations::is_cluster_stable;
 use super::{Checker, Observation, ViolationReporter};
 use crate::act::{Act, SwitchMode};
+use crate::disk_state::PathMode;
 use crate::layout::{PowerSupplies, ms};
-use crate::shared_disk::PathMode;
 use crate::site::Site;
 use hearth_types::{GroupId, GroupSpec, ResourceKind, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,7 +6,7 @@ use super::restart::is_sole_voter;
 use super::{Checker, Observation, ViolationReporter};
 use crate::layout::ms;
 use crate::site::{OperatorCommand, Site};
-use hearth_control::{Reply, Request};
+use hearth_api::{Reply, Request};
 use hearth_types::{EpochName, OpAction, ResourceSpec, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;

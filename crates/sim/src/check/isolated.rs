@@ -3,8 +3,8 @@
 
 use super::{Checker, Observation, ViolationReporter};
 use crate::act::Act;
+use crate::host::WATCHDOG_INTERVAL;
 use crate::layout::ms;
-use crate::power::WATCHDOG_INTERVAL;
 use crate::site::Site;
 use hearth_types::{ResourceId, Timestamp};
 use std::collections::BTreeMap;

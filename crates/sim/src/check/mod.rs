@@ -37,7 +37,7 @@ pub(crate) use obligations::unmet_obligation;
 use crate::act::Act;
 use crate::agent::RunningOp;
 use crate::site::Site;
-use hearth_control::{Reply, Status};
+use hearth_api::{Reply, Status};
 use hearth_controller::Event;
 use hearth_types::{OpAction, OpOutcome, ResourceId, ResourceSpec, Timestamp};
 use std::time::Duration;

@@ -3,9 +3,9 @@
 
 use super::{Checker, Observation, ViolationReporter};
 use crate::act::{Act, FeatureAct, ProgramMode};
+use crate::disk_state::PathMode;
 use crate::layout::ms;
 use crate::network::LinkQuality;
-use crate::shared_disk::PathMode;
 use crate::site::Site;
 use hearth_controller::ClusterState;
 use hearth_types::{GroupId, GroupSpec, OpAction, ResourceId, Timestamp};

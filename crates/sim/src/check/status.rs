@@ -2,7 +2,7 @@
 
 use super::{Checker, ViolationReporter};
 use crate::site::Site;
-use hearth_control::GroupView;
+use hearth_api::GroupView;
 use std::collections::BTreeSet;
 
 /// Compares each node's status with the real state at the end of a run.

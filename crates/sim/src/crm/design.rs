@@ -1,6 +1,6 @@
 //! The generator's own description of a configuration, and its crm text.
 
-use super::service::{RELOADING_AGENT, RESTARTING_AGENT, ServiceParams};
+use super::parameters::{RELOADING_AGENT, RESTARTING_AGENT, ServiceParams};
 use crate::Mutant;
 use crate::layout::name as node_name;
 

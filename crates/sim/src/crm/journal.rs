@@ -1,7 +1,7 @@
 //! The journal of what really happened on the simulated nodes.
 
 use super::design::Role;
-use super::service::ServiceParams;
+use super::parameters::ServiceParams;
 use crate::layout::name as node_name;
 use hearth_types::Timestamp;
 use std::fmt;

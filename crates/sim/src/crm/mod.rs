@@ -11,6 +11,7 @@ mod draw;
 mod event;
 mod features;
 mod journal;
+pub(super) mod parameters;
 mod parse;
 mod play;
 mod report;
@@ -25,7 +26,7 @@ pub use design::{
 pub use draw::draw_plan;
 pub use event::{DesignEdit, Episode, MetaFlag, Outage, PlanEvent};
 pub use journal::{ActionResult, AgentAction, Instance, JournalEntry, JournalFact};
+pub use parameters::ServiceParams;
 pub use parse::{CrmFile, FullyInstalledHost};
 pub use play::{CrmPlan, PlanOutcome, hash_plan_outputs, new_world, play_plan};
 pub use report::{format_failure_report, shrink_plan};
-pub use service::ServiceParams;

@@ -8,7 +8,7 @@ use crate::check::Checkers;
 use crate::faults::features::{self, Features};
 use crate::layout::{Layout, LinkKind, ms};
 use crate::{Act, FeatureAct, Mutant, Rng, RunHashes, Simulator, timeline};
-use hearth_control::{Request, ResourceAction, Status};
+use hearth_api::{Request, ResourceAction, Status};
 use hearth_types::Timestamp;
 use std::time::Duration;
 

@@ -3,41 +3,15 @@
 
 use super::design::Role;
 use super::journal::{ActionResult, AgentAction, Instance, JournalEntry, JournalFact};
+use super::parameters::{RELOADING_AGENT, ServiceParams};
 use crate::agent::{PlannedOutcome, RunningOp};
+use crate::kernel::Service;
 use crate::{Mutant, Rng, Simulator};
-use hearth_control::{AttributeScope, Request};
+use hearth_api::{AttributeScope, Request};
 use hearth_types::{OpAction, OpOutcome, ResourceSpec};
-
-/// The agent that can reload the parameter `level`.
-pub(super) const RELOADING_AGENT: &str = "ocf:sim:Reloading";
-/// The agent that has no reloadable parameter.
-pub(super) const RESTARTING_AGENT: &str = "ocf:sim:Restarting";
 
 /// The OCF exit code for an action that is not implemented.
 const OCF_ERR_UNIMPLEMENTED: i32 = 3;
-
-/// The parameters of a service.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ServiceParams {
-    /// A parameter that no agent can reload.
-    pub port: u32,
-    /// A parameter that some agents can reload.
-    pub level: u32,
-}
-
-impl ServiceParams {
-    fn from_spec(spec: &ResourceSpec) -> ServiceParams {
-        let value = |prefix: &str| spec.args.iter().find_map(|arg| arg.strip_prefix(prefix)?.parse().ok());
-        ServiceParams { port: value("port=").unwrap_or(u32::MAX), level: value("level=").unwrap_or(u32::MAX) }
-    }
-}
-
-/// A running service.
-#[derive(Clone, Copy, Debug)]
-pub struct Service {
-    params: ServiceParams,
-    pub(super) promoted: bool,
-}
 
 /// Returns true if a simulated OCF agent manages the resource.
 pub fn is_service(spec: &ResourceSpec) -> bool {

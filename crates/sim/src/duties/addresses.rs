@@ -1,76 +1,17 @@
 //! Calls providers, and serves anycast addresses.
 
-use super::checks::CheckRunner;
 use crate::act::ProgramMode;
 use crate::check::Observation;
+use crate::duty_state::{AnycastTask, CheckRunner, ProviderResponse, SimulatedLoopback};
 use crate::layout::ms;
 use crate::queue::SimEvent;
 use crate::{Mutant, Simulator};
-use hearth_controller::{AddressReport, Input, Output, ProviderState};
-use hearth_duties::anycast::{AnycastLine, AnycastSelector, Loopback};
-use hearth_duties::provider::{NewAddresses, ProviderCall, ProviderClient, required_clients};
+use hearth_controller::{AddressReport, Input, ProviderState};
+use hearth_duties::anycast::AnycastLine;
+use hearth_duties::provider::{ProviderCall, ProviderClient, required_clients};
+use hearth_types::ResourceId;
 use hearth_types::address::AddressLocation;
-use hearth_types::{AddressSpec, ResourceId, Timestamp};
-use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::time::Duration;
-
-/// The driver's tasks for addresses.
-#[derive(Clone, Debug, Default)]
-pub(super) struct AddressWorker {
-    new_addresses: NewAddresses,
-    /// The time until which the latest renewal keeps the address gate open, on the node's clock.
-    lease_end: Timestamp,
-    /// Each client, with the response to its call in progress. A call takes until the next poll.
-    clients: BTreeMap<ResourceId, (ProviderClient, Option<ProviderResponse>)>,
-    anycast_selector: AnycastSelector,
-    anycast: BTreeMap<IpAddr, AnycastTask>,
-}
-
-#[derive(Clone, Debug)]
-enum ProviderResponse {
-    Query(Result<AddressLocation, String>),
-    Request(Result<(), String>),
-}
-
-#[derive(Clone, Debug)]
-struct AnycastTask {
-    line: AnycastLine,
-    checks: Vec<CheckRunner>,
-    renew_at: Timestamp,
-}
-
-/// The anycast addresses of one kernel, each with the end of its lifetime.
-struct SimulatedLoopback<'a> {
-    addresses: &'a mut BTreeMap<IpAddr, Timestamp>,
-    now: Timestamp,
-}
-
-impl Loopback for SimulatedLoopback<'_> {
-    fn has_address(&self, address: &AddressSpec) -> bool {
-        self.addresses.get(&address.ip).is_some_and(|expires| *expires > self.now)
-    }
-
-    fn add(&mut self, address: &AddressSpec, lifetime: Duration) -> Result<(), String> {
-        self.addresses.insert(address.ip, self.now + lifetime);
-        Ok(())
-    }
-
-    fn withdraw(&mut self, address: &AddressSpec) -> Result<(), String> {
-        self.addresses.remove(&address.ip);
-        Ok(())
-    }
-}
-
-impl AddressWorker {
-    pub(super) fn on_output(&mut self, output: &Output) {
-        match output {
-            Output::StartOp(request) => self.new_addresses.on_operation(request),
-            Output::GateTick { decided_at, hold, .. } => self.lease_end = *decided_at + *hold,
-            _ => {}
-        }
-    }
-}
 
 impl Simulator {
     /// Starts and ends tasks after the duties or the files have changed.

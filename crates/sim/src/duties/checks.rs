@@ -1,41 +1,8 @@
 //! Runs the checks of `needs::` and `prefers::`.
 
-use super::ExternalPrograms;
+use crate::duty_state::CheckRunner;
 use crate::{Mutant, Simulator};
 use hearth_controller::Input;
-use hearth_types::Timestamp;
-use hearth_types::resource::check::{CheckSchedule, Hysteresis};
-
-/// One check that a driver repeats.
-#[derive(Clone, Debug)]
-pub(super) struct CheckRunner {
-    pub(super) schedule: CheckSchedule,
-    state: Hysteresis,
-    due_at: Timestamp,
-}
-
-impl CheckRunner {
-    pub(super) fn new(schedule: CheckSchedule, now: Timestamp) -> CheckRunner {
-        CheckRunner { schedule, state: Hysteresis::new(schedule), due_at: now }
-    }
-
-    /// Runs the check if it is due. Returns the result only if it changes the check's state.
-    pub(super) fn poll(
-        &mut self,
-        name: &str,
-        programs: &ExternalPrograms,
-        now: Timestamp,
-    ) -> Option<Result<(), String>> {
-        if now < self.due_at {
-            return None;
-        }
-        self.due_at = now + self.schedule.interval;
-        let passes = !programs.failing_checks.contains_key(name);
-        self.state
-            .record_result(passes, false)
-            .then(|| if passes { Ok(()) } else { Err("it exited with 1".to_owned()) })
-    }
-}
 
 impl Simulator {
     pub(super) fn run_checks(&mut self, node: usize) {

@@ -1,37 +1,10 @@
 //! Calls the programs of `notify::`, one at a time.
 
+use crate::Simulator;
 use crate::act::ProgramMode;
 use crate::layout::ms;
-use crate::{Mutant, Simulator};
-use hearth_controller::{HookState, Input, Output};
+use hearth_controller::Input;
 use hearth_duties::hooks::{HookChange, HookEntry, HookTable};
-use hearth_types::Timestamp;
-use std::collections::VecDeque;
-
-/// The task that calls the hooks.
-#[derive(Clone, Debug, Default)]
-pub(super) struct HookWorker {
-    table: HookTable,
-    changes: VecDeque<HookChange>,
-    /// The call in progress: the index of its hook, whether it will succeed, and when it ends.
-    call: Option<(usize, bool, Timestamp)>,
-}
-
-impl HookWorker {
-    pub(super) fn push(&mut self, change: HookChange) {
-        self.changes.push_back(change);
-    }
-
-    pub(super) fn on_output(&mut self, output: &Output, mutant: Option<Mutant>) {
-        match output {
-            Output::Notify(notification)
-                if notification.state == HookState::Backup && mutant == Some(Mutant::SkipsBackupHooks) => {}
-            Output::Notify(notification) => self.push(HookChange::State((**notification).clone())),
-            Output::MembersStopped(members) => self.push(HookChange::Stopped(members.clone())),
-            _ => {}
-        }
-    }
-}
 
 impl Simulator {
     /// Loads the hook table that the previous daemon has stored.

@@ -3,66 +3,19 @@
 //! The decisions come from `hearth_duties`, as in the daemon. This module simulates the programs, and polls for what is due.
 
 mod addresses;
-mod checks;
+pub(super) mod checks;
 mod hooks;
 
-use crate::act::ProgramMode;
+use crate::duty_state::CheckRunner;
 use crate::layout::ms;
 use crate::queue::SimEvent;
 use crate::world::Simulator;
-use checks::CheckRunner;
-use hearth_controller::{AddressDuties, HookState, Output};
+use hearth_controller::Output;
 use hearth_duties::hooks::HookEntry;
-use hearth_types::Timestamp;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The interval at which a driver checks for due work.
 const POLL_INTERVAL: Duration = ms(25);
-
-/// The real state of the programs that a node's driver runs. It outlasts the daemon.
-#[derive(Clone, Debug, Default)]
-pub struct ExternalPrograms {
-    /// The checks that fail, each with the time at which it began to fail.
-    pub failing_checks: BTreeMap<String, Timestamp>,
-    /// The behaviour of the provider's program.
-    pub provider: ProgramMode,
-    /// True if the provider's program has ever had a mode other than [`ProgramMode::Works`].
-    pub provider_has_failed: bool,
-    /// The behaviour of the hooks.
-    pub hook: ProgramMode,
-    /// The last call since the boot, by program and group name; `None` if it has failed.
-    pub hook_states: BTreeMap<(String, String), Option<HookState>>,
-    /// The contents of `hooks.json` in the run directory, which is lost at a reboot.
-    pub(crate) hooks_in_run: Option<Vec<HookEntry>>,
-    /// The contents of `hooks.json` in the state directory, which survives a reboot.
-    pub(crate) hooks_on_disk: Vec<HookEntry>,
-}
-
-impl ExternalPrograms {
-    pub(crate) fn lose_power(&mut self) {
-        self.hook_states.clear();
-        self.hooks_in_run = None;
-    }
-}
-
-/// The state of one daemon's driver.
-#[derive(Clone, Debug, Default)]
-pub struct DutyDriver {
-    /// True if the duties must be computed again.
-    is_stale: bool,
-    duties: AddressDuties,
-    checks: BTreeMap<String, CheckRunner>,
-    hooks: hooks::HookWorker,
-    addresses: addresses::AddressWorker,
-}
-
-impl DutyDriver {
-    /// Notes the outputs of one input, before any of them is executed.
-    pub(crate) fn on_outputs(&mut self, outputs: &[Output]) {
-        self.is_stale |= outputs.iter().any(AddressDuties::may_change_with);
-    }
-}
 
 impl Simulator {
     /// Starts the driver of a new daemon.

@@ -4,7 +4,7 @@ use super::sparse;
 use crate::generate::draw_run;
 use crate::layout::{DIRECT_CABLE, LinkKind};
 use crate::rng::Rng;
-use crate::swarm::Run;
+use crate::run::Run;
 
 /// Returns a dense or a sparse run of a pair with a direct cable. In two of three runs, the service network carries no
 /// heartbeats.

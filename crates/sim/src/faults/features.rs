@@ -6,7 +6,7 @@
 use crate::act::{Act, FeatureAct, ProgramMode};
 use crate::layout::{Layout, ms};
 use crate::rng::Rng;
-use crate::swarm::{Run, Step};
+use crate::run::{Run, Step};
 use std::sync::Arc;
 use std::time::Duration;
 

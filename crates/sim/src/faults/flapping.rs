@@ -6,7 +6,7 @@ use crate::act::Act;
 use crate::agent::AgentFault;
 use crate::layout::{Layout, ms};
 use crate::rng::Rng;
-use crate::swarm::Step;
+use crate::run::Step;
 use hearth_types::ResourceKind;
 
 /// The number of failed starts whose retry delays are checked. The last delay is four times as long as the first.

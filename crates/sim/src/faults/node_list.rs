@@ -7,9 +7,9 @@
 use crate::act::Act;
 use crate::layout::{Layout, LinkKind, ms};
 use crate::rng::Rng;
-use crate::swarm::Step;
+use crate::run::Step;
 use crate::world::Simulator;
-use hearth_control::Request;
+use hearth_api::Request;
 use hearth_controller::{Capability, ClusterState, NodeState};
 use hearth_types::NodeName;
 

@@ -2,7 +2,8 @@
 
 use crate::act::Act;
 use crate::agent::AgentFault;
-use crate::swarm::{Run, draw_without_features};
+use crate::run::Run;
+use crate::swarm::draw_without_features;
 use std::net::IpAddr;
 
 /// Returns the run of a seed in which scripts lack a status, break after their start or outlast their timeouts.

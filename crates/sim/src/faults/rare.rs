@@ -3,11 +3,10 @@
 
 use crate::act::{Act, SwitchMode};
 use crate::disk::DiskMode;
-use crate::generate::WATCHDOG_TIMEOUT;
+use crate::disk_state::PathMode;
 use crate::layout::{Layout, ms};
 use crate::rng::Rng;
-use crate::shared_disk::PathMode;
-use crate::swarm::Step;
+use crate::run::Step;
 use std::time::Duration;
 
 /// A fence timeout that outlasts the response of [`SwitchMode::RespondsLate`].
@@ -191,3 +190,7 @@ pub(crate) fn add_release_commands(rng: &mut Rng, layout: &Layout, steps: &mut V
         steps.insert(index, Step { act: Act::Release(operator_node, name), wait: ms(0) });
     }
 }
+
+/// The timeout of the simulated watchdogs. This timeout plus one lease is less than four seconds, so that resets occur
+/// within a run.
+pub(crate) const WATCHDOG_TIMEOUT: Duration = ms(3000);

@@ -9,7 +9,7 @@ use crate::act::{Act, SwitchMode};
 use crate::disk::DiskMode;
 use crate::layout::{Layout, ms};
 use crate::rng::Rng;
-use crate::swarm::Step;
+use crate::run::Step;
 use std::time::Duration;
 
 /// Adds a backup and a restore of one disk between the other faults, in one run of four.

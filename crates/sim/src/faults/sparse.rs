@@ -4,7 +4,7 @@
 use crate::act::{Act, SwitchMode};
 use crate::layout::{Layout, ms};
 use crate::rng::Rng;
-use crate::swarm::{Run, Step};
+use crate::run::{Run, Step};
 use hearth_types::RELEASED_WIRE_VERSION;
 use hearth_wire::NEWEST_VERSION;
 use std::time::Duration;

@@ -6,7 +6,7 @@ use crate::act::Act;
 use crate::agent::AgentFault;
 use crate::layout::{Layout, ms};
 use crate::rng::Rng;
-use crate::swarm::Step;
+use crate::run::Step;
 
 /// Inserts failing stops and the unplugging of all cables of one node at a random position, in half of the runs with
 /// watchdogs.

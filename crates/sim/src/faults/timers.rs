@@ -3,7 +3,7 @@
 use crate::act::Act;
 use crate::layout::Layout;
 use crate::rng::Rng;
-use crate::swarm::Step;
+use crate::run::Step;
 use std::time::Duration;
 
 /// Adds deadtime changes to one run in five. No deadtime is shorter than the layout's, so each remains valid for the

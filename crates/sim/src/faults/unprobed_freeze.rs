@@ -7,7 +7,7 @@
 use crate::act::Act;
 use crate::layout::{Layout, ms};
 use crate::rng::Rng;
-use crate::swarm::Step;
+use crate::run::Step;
 
 /// Inserts a cut of the service network, followed by a freeze, at a random position in one of ten pairs.
 pub(crate) fn insert_unprobed_freeze(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {

@@ -16,7 +16,7 @@ use crate::check;
 use crate::layout::Layout;
 use crate::mutant::Mutant;
 use crate::world::Simulator;
-use hearth_control::{Reply, Request, Status};
+use hearth_api::{Reply, Request, Status};
 use hearth_controller::Severity;
 use hearth_types::{ResourceId, Timestamp};
 use setup::ScenarioSetup;

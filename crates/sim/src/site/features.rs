@@ -1,7 +1,7 @@
 //! Queries about the optional features, for the checkers.
 
 use super::Site;
-use hearth_control::Request;
+use hearth_api::Request;
 use hearth_controller::ClusterState;
 use hearth_types::{GroupId, GroupSpec};
 

@@ -2,7 +2,7 @@
 
 mod seed_search;
 mod seeds;
-#[path = "../../../../tests/cargo/tables/table.rs"]
+#[path = "../../../../tests/cargo/table.rs"]
 mod table;
 
 mod exhaustive;

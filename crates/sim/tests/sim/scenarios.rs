@@ -1,4 +1,4 @@
-//! Plays every file in tests/cargo/scenarios, and compares the output with the output recorded in the file.
+//! Plays every file in crates/sim/tests/scenarios, and compares the output with the output recorded in the file.
 //! `UPDATE_GOLDEN=1` rewrites the recorded output. A file's expectations and the checkers apply even then.
 
 use hearth_sim::Mutant;
@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 const MAX_SCENARIO_LINES: usize = 150;
 
 fn scenario_files() -> Vec<PathBuf> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios");
     let mut paths: Vec<PathBuf> =
-        std::fs::read_dir(directory).expect("tests/cargo/scenarios").flatten().map(|entry| entry.path()).collect();
+        std::fs::read_dir(directory).expect("crates/sim/tests/scenarios").flatten().map(|entry| entry.path()).collect();
     paths.sort();
     paths
 }
@@ -101,7 +101,7 @@ fn a_checker_violation_fails_the_file() {
 /// undoes decided entries.
 #[test]
 fn a_restored_disk_undoes_decided_entries_if_write_counters_are_ignored() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios");
     let file = directory.join("disk-put-back-beside-one-that-was-away.txt");
     let source = std::fs::read_to_string(file).expect("a scenario");
     let result = std::panic::catch_unwind(|| play_scenario(&source, Some(Mutant::IgnoresWriteCounters)));
@@ -116,7 +116,7 @@ fn a_restored_disk_undoes_decided_entries_if_write_counters_are_ignored() {
 /// A fencing level with both devices prevents this.
 #[test]
 fn trusting_one_fence_device_for_two_power_supplies_causes_two_owners() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios");
     let source = std::fs::read_to_string(directory.join("fence-two-supplies.txt")).expect("a scenario");
     let both = "\nsupplies both\n";
     assert!(source.contains(both));
@@ -128,7 +128,7 @@ fn trusting_one_fence_device_for_two_power_supplies_causes_two_owners() {
 /// active, clients see the outage that this check prevents.
 #[test]
 fn removing_an_active_node_without_a_check_causes_an_outage() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios");
     let source = std::fs::read_to_string(directory.join("machine-less-that-serves.txt")).expect("a scenario");
     let played = play_scenario(&source, Some(Mutant::RemovesNodeUnchecked));
     assert!(played.failures.iter().any(|failure| failure.contains("the longest gap is")), "{:?}", played.failures);

@@ -1,7 +1,8 @@
 //! Runs many seeds in parallel, on all processors.
 
-use hearth_sim::Mutant;
-use hearth_sim::swarm::{self, Run, Verdict};
+use hearth_sim::run::Run;
+use hearth_sim::swarm::Verdict;
+use hearth_sim::{Mutant, swarm};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -6,7 +6,7 @@ use super::rules::{describe_violations, placement_error};
 use crate::bug_check::BugCheck;
 use crate::slots::TestSlot;
 use crate::testbed::{host_disk_root, programs};
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_lab::{Cluster, ConfigFiles, now, wait_until};
 use hearth_sim::crm::{CrmDesign, DesignEdit, JournalChecker, MetaFlag, PlanEvent};
 use serde_json::Value;

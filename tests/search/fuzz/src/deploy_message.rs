@@ -1,7 +1,7 @@
 //! The messages of `hearth apply` between two daemons: as encrypted frames, and as the JSON inside them.
 
+use hearth_api::{FileOperation, FileResult};
 use hearth_config::Sources;
-use hearth_control::{FileOperation, FileResult};
 use hearth_sim::crm::FullyInstalledHost;
 
 const SEEDS: [&str; 4] = [

@@ -1,6 +1,6 @@
 //! Any line on the control socket must be either parsed or rejected, and a parsed request must round-trip.
 
-use hearth_control::Request;
+use hearth_api::Request;
 
 const SEEDS: [&str; 5] = [
     r#"{"request":"status"}"#,

@@ -3,7 +3,8 @@
 use hearth_controller::Input;
 use hearth_recording::{Record, RecordingHead, RecordingReader};
 use hearth_sim::layout::ms;
-use hearth_sim::swarm::{draw_sparse, record_run};
+use hearth_sim::swarm::draw_sparse;
+use hearth_sim::swarm::record_run;
 use hearth_sim::{Act, Recording};
 use hearth_types::Timestamp;
 use hearth_wire::Message;

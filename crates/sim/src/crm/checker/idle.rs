@@ -5,7 +5,7 @@ use crate::crm::design::{OrderKind, Primitive, Role, Score, TopLevelResource};
 use crate::crm::event::Outage;
 use crate::crm::journal::Instance;
 use crate::layout::name as node_name;
-use hearth_control::Status;
+use hearth_api::Status;
 use hearth_types::Timestamp;
 
 impl JournalChecker {

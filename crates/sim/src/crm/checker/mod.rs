@@ -13,7 +13,7 @@ mod status;
 use super::design::{CrmDesign, OrderKind, Role};
 use super::event::{DesignEdit, Outage, PlanEvent};
 use super::journal::{ActionResult, AgentAction, Instance, JournalEntry, JournalFact};
-use super::service::ServiceParams;
+use super::parameters::ServiceParams;
 use crate::layout::{ms, name as node_name};
 use causes::EpisodeActivity;
 use edges::{OrderEdge, OrderVertex};

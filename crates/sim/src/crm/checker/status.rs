@@ -3,7 +3,7 @@
 use super::{InstancePhase, JournalChecker, Violation, ViolationKind};
 use crate::crm::design::{Constraint, OrderKind, Role, Score, TopLevelResource};
 use crate::layout::name as node_name;
-use hearth_control::{GroupView, Status};
+use hearth_api::{GroupView, Status};
 use hearth_types::Timestamp;
 
 impl JournalChecker {

@@ -1,7 +1,7 @@
 //! The base scenarios into which faults are injected: a takeover, a healed split, a standby and a join.
 
 use hearth_sim::layout::{Layout, address, group, ms, script};
-use hearth_sim::swarm::{Run, Step};
+use hearth_sim::run::{Run, Step};
 use hearth_sim::{Act, Simulator};
 use std::time::Duration;
 

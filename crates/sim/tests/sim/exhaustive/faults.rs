@@ -3,7 +3,7 @@
 use crate::exhaustive::base_scenarios::BaseScenario;
 use hearth_sim::Act;
 use hearth_sim::layout::ms;
-use hearth_sim::swarm::{Run, Step};
+use hearth_sim::run::{Run, Step};
 use std::time::Duration;
 
 /// How long a run continues after its last fault before all faults are repaired. This is longer than a takeover.

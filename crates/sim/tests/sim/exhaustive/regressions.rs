@@ -3,7 +3,8 @@
 
 use crate::exhaustive::base_scenarios::layout;
 use hearth_sim::act::{parse, parse_duration};
-use hearth_sim::swarm::{Run, Step, play_catching_panics};
+use hearth_sim::run::{Run, Step};
+use hearth_sim::swarm::play_catching_panics;
 use std::time::Duration;
 
 /// Plays a script with one action or wait (`run 25037us`) per line, and asserts that no checker reports a violation.

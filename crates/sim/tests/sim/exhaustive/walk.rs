@@ -3,8 +3,8 @@
 
 use crate::exhaustive::base_scenarios::BaseScenario;
 use crate::exhaustive::faults::{Fault, FaultPlan};
-use hearth_sim::swarm::{self, Run};
-use hearth_sim::{Act, Simulator};
+use hearth_sim::run::Run;
+use hearth_sim::{Act, Simulator, swarm};
 use hearth_types::Timestamp;
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //! R-PAIR-3).
 
 use crate::stories::cluster::*;
-use hearth_control::{Reply, Request};
+use hearth_api::{Reply, Request};
 use hearth_controller::Output;
 use hearth_sim::Act;
 use hearth_sim::act::SwitchMode;

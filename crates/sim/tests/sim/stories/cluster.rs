@@ -1,7 +1,7 @@
 //! A test harness with short methods to start a simulated cluster, inject faults and send requests. Its assertions use
 //! the real state of the simulated hosts and the results of all checkers.
 
-use hearth_control::{GroupSelector, Reply, Request, Status};
+use hearth_api::{GroupSelector, Reply, Request, Status};
 use hearth_controller::{Event, Output};
 use hearth_sim::agent::AgentFault;
 pub use hearth_sim::layout::{address, group, ms, script};

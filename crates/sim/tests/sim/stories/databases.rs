@@ -1,7 +1,7 @@
 //! A replicated database is demoted before its replicas stop, and the rate of replanning is limited.
 
 use crate::stories::crm_cluster::layout;
-use hearth_control::{AttributeScope, Request, ResourceAction};
+use hearth_api::{AttributeScope, Request, ResourceAction};
 use hearth_sim::crm::{AgentAction, JournalFact, Role, new_world};
 use hearth_sim::layout::ms;
 use hearth_sim::{Act, Simulator, Site};

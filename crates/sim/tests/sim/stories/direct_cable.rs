@@ -1,7 +1,7 @@
 //! A pair whose only heartbeat path is a direct cable, which is dark while either node is off (R-MEM-7).
 
 use super::cluster::{A, B, IP, TestCluster, address, group, ms, script};
-use hearth_control::{Reply, Request};
+use hearth_api::{Reply, Request};
 use hearth_sim::layout::{DIRECT_CABLE, LinkKind, filesystem};
 use hearth_sim::{Act, Layout};
 
@@ -187,7 +187,7 @@ fn an_isolated_node_needs_a_confirmation_for_every_other_node() {
 /// confirmed that the peer is off, and a start is hanging.
 #[test]
 fn a_stored_checkpoint_keeps_the_confirmation_of_an_isolated_node() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/isolated-node.cbor");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/isolated-node.cbor");
     let controller = hearth_recording::resume(&std::fs::read(path).unwrap()).unwrap();
     let state = hearth_recording::state_as_json(&controller).unwrap().to_string();
     for field in [r#""is_isolation_overruled":true"#, r#""covers_only_peer":true"#, r#""delayed_at":"#] {

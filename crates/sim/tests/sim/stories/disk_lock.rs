@@ -3,8 +3,8 @@
 //! must hold under any disk fault on either node.
 
 use crate::seeds::seeds;
+use hearth_sim::disk_state::PathMode;
 use hearth_sim::layout::{Layout, address, group, ms, script};
-use hearth_sim::shared_disk::PathMode;
 use hearth_sim::{Act, Mutant, Rng, Simulator, timeline};
 use hearth_types::{ResourceId, Timestamp};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The cost of a plain pair's failover in log entries, messages and disk writes.
 
 use crate::stories::crm_cluster::layout;
-use hearth_control::{AttributeScope, Request};
+use hearth_api::{AttributeScope, Request};
 use hearth_controller::Output;
 use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::{Act, Simulator};

@@ -5,9 +5,10 @@
 
 use crate::seeds::seeds;
 use hearth_sim::act::SwitchMode;
+use hearth_sim::disk_state::PathMode;
 use hearth_sim::layout::{Layout, PowerSupplies, address, filesystem, group, ms, script};
-use hearth_sim::shared_disk::PathMode;
-use hearth_sim::swarm::{Run, draw_run, run_traced};
+use hearth_sim::run::Run;
+use hearth_sim::swarm::{draw_run, run_traced};
 use hearth_sim::{Act, Rng, Simulator};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Every node names the same cause for an interruption, and only a fault counts as a failover.
 
 use crate::stories::cluster::{A, B, IP, TestCluster, address, group, ms, script};
-use hearth_control::IncidentKind::{self, Fault, Planned};
+use hearth_api::IncidentKind::{self, Fault, Planned};
 use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::LinkKind;
 use hearth_sim::{Act, FeatureAct, Layout};

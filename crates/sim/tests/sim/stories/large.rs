@@ -1,7 +1,7 @@
 //! With many groups in resources.crm, a background thread computes the placement, and its result arrives with a delay.
 
 use crate::stories::crm_cluster::cluster;
-use hearth_control::Request;
+use hearth_api::Request;
 use hearth_controller::{Input, Output};
 use hearth_recording::{checkpoint, resume};
 use hearth_sim::check::health_problem;
@@ -58,7 +58,7 @@ fn the_status_built_in_the_background_equals_the_direct_status() {
     controller.handle(now, Input::Request { token: 7, request: Request::Status, by: "root".into() }, &mut out);
 
     let Some(Output::ReplyLater { token: 7, reply, more: false }) = out.first() else { panic!("{out:?}") };
-    let hearth_control::Reply::Status { status } = reply.get() else { panic!("{:?}", reply.get()) };
+    let hearth_api::Reply::Status { status } = reply.get() else { panic!("{:?}", reply.get()) };
     assert_eq!((status.groups.len(), &**status), (GROUP_COUNT, &expected));
 }
 

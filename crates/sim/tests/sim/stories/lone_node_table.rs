@@ -1,4 +1,4 @@
-//! A state and event table for continuing without the peer and rejoining it (crates/controller/src/epoch). For every
+//! A state and event table for continuing without the peer and rejoining it (crates/core/controller/src/epoch). For every
 //! state of one node of a simulated pair and every event, the table shows the node's state a few seconds later.
 
 use crate::table::{Cells, compare};
@@ -345,7 +345,7 @@ fn every_state_and_event_of_a_lone_node_matches_the_table() {
             PERMITS.map(|(permit, title)| scope.spawn(move || build_table(permit, title))).into_iter().collect();
         tables.into_iter().map(|table| table.join().expect("a table")).collect()
     });
-    let header = "Going alone and meeting again (crates/controller/src/epoch): one of two machines, a, in every state that it can be in\n\
+    let header = "Going alone and meeting again (crates/core/controller/src/epoch): one of two machines, a, in every state that it can be in\n\
                 with the other one, b, and how it stands with it three seconds after everything that can befall it there.\n\
                 of two, alone: voters of its epoch; [what it told on the way], (two owners): some time from then on.\n\
                 What ha.cf permits decides; a state that it never leads to is left out.";

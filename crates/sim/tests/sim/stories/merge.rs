@@ -1,7 +1,7 @@
 //! Commands and configuration changes survive every order of stopping and booting, and a healed split (R-LEDGER-10).
 
 use crate::stories::cluster::{A, B, C, IP, TestCluster, address, group, ms, script};
-use hearth_control::{Reply, Request, ResourceAction};
+use hearth_api::{Reply, Request, ResourceAction};
 use hearth_controller::Controller;
 use hearth_sim::Act;
 use hearth_sim::act::FeatureAct;

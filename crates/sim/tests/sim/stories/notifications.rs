@@ -1,7 +1,7 @@
 //! Tests of clone notifications, and of which attributes the agents can read when they are notified.
 
 use crate::stories::crm_cluster::cluster;
-use hearth_control::{AttributeScope, Request};
+use hearth_api::{AttributeScope, Request};
 use hearth_sim::disk::DiskMode;
 use hearth_sim::layout::ms;
 use hearth_sim::{Act, Simulator, Site, timeline};

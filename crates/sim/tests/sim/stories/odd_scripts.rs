@@ -1,7 +1,7 @@
 //! Scripts that are slow, or that break while their service is running (R-TAKE-8).
 
 use crate::stories::cluster::*;
-use hearth_control::{GroupSelector, Request};
+use hearth_api::{GroupSelector, Request};
 use hearth_sim::agent::AgentFault;
 
 fn cluster_with_fault(fault: AgentFault) -> TestCluster {

@@ -1,7 +1,7 @@
 //! `hearth node standby` and `hearth resource`, on groups of haresources.
 
 use crate::stories::cluster::{A, B, IP, TestCluster, address, group, ms, script};
-use hearth_control::{GroupHealth, GroupSelector, Reply, Request, ResourceAction};
+use hearth_api::{GroupHealth, GroupSelector, Reply, Request, ResourceAction};
 use hearth_sim::Act;
 use hearth_sim::agent::AgentFault;
 

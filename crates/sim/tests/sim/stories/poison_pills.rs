@@ -2,8 +2,8 @@
 //! starts anything, whatever happens to its disk path.
 
 use hearth_sim::agent::AgentFault;
+use hearth_sim::disk_state::PathMode;
 use hearth_sim::layout::{Layout, address, group, ms, script};
-use hearth_sim::shared_disk::PathMode;
 use hearth_sim::{Act, Mutant, Rng, Simulator};
 use hearth_types::ResourceId;
 

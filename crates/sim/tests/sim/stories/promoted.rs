@@ -2,7 +2,7 @@
 //! promoted again.
 
 use crate::stories::crm_cluster::cluster;
-use hearth_control::{GroupSelector, Reply, Request};
+use hearth_api::{GroupSelector, Reply, Request};
 use hearth_sim::layout::ms;
 use hearth_sim::{Act, Simulator};
 

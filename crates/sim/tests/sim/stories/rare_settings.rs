@@ -5,7 +5,8 @@
 use crate::seed_search::find_failing_seeds;
 use crate::seeds::seeds;
 use hearth_sim::layout::ms;
-use hearth_sim::swarm::{Run, draw_run};
+use hearth_sim::run::Run;
+use hearth_sim::swarm::draw_run;
 
 fn assert_all_seeds_pass(count: u64, change: impl Fn(&mut Run) + Sync) {
     let changed = |seed| {

@@ -2,14 +2,14 @@
 //! attributes, so their values are compared with a stored sample.
 
 use crate::stories::cluster::{A, B, IP, TestCluster};
-use hearth_control::Request;
+use hearth_api::Request;
+use hearth_sim::disk_state::PathMode;
 use hearth_sim::layout::{Layout, LinkKind, address, group, ms};
-use hearth_sim::shared_disk::PathMode;
 use hearth_sim::{Act, Simulator};
 use std::collections::BTreeMap;
 
-const STORED_ATTRIBUTES_SAMPLE: &str = include_str!("../../../../../tests/cargo/stored/wire-6/readiness.json");
-const STORED_RESULTS_SAMPLE: &str = include_str!("../../../../../tests/cargo/stored/readiness-attributes.json");
+const STORED_ATTRIBUTES_SAMPLE: &str = include_str!("../../stored/wire-6/readiness.json");
+const STORED_RESULTS_SAMPLE: &str = include_str!("../../stored/readiness-attributes.json");
 
 /// Asserts that both nodes of a pair have an attribute of `node` in their cluster state, with the value in the sample.
 pub fn assert_published(world: &Simulator, node: usize, name: &str) {

@@ -2,7 +2,7 @@
 
 use crate::stories::cluster::{A, B, TestCluster, ms};
 use crate::stories::crm_cluster::layout;
-use hearth_control::Request;
+use hearth_api::Request;
 use hearth_sim::Act;
 use hearth_sim::agent::AgentFault;
 use hearth_types::{FailureOptions, FailurePolicy, OnFail};

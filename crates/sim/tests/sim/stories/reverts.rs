@@ -1,7 +1,7 @@
 //! The cluster reverts a change that takes a running group down, whatever happens to the nodes meanwhile (R-JOIN-7).
 
 use crate::stories::crm_cluster::layout;
-use hearth_control::{Reply, Request};
+use hearth_api::{Reply, Request};
 use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::{Act, FeatureAct, Rng, Simulator, Site, timeline};

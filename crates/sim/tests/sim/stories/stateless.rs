@@ -1,7 +1,7 @@
 //! Stateless services among three nodes that cannot fence each other.
 
 use crate::stories::cluster::{A, B, C, IP, TestCluster, address, group, ms, script};
-use hearth_control::{GroupSelector, Reply, Request, ResourceAction};
+use hearth_api::{GroupSelector, Reply, Request, ResourceAction};
 use hearth_sim::agent::AgentFault;
 use hearth_types::ResourceSpec;
 

@@ -2,9 +2,10 @@
 
 use crate::seeds::seeds;
 use crate::stories::cluster::{A, B, C, IP, TestCluster, address, group, ms, script};
-use hearth_control::{Reply, Request};
+use hearth_api::{Reply, Request};
 use hearth_sim::layout::{Layout, filesystem};
-use hearth_sim::swarm::{Run, Step, draw_without_features, play_catching_panics};
+use hearth_sim::run::{Run, Step};
+use hearth_sim::swarm::{draw_without_features, play_catching_panics};
 use hearth_sim::{Act, Rng};
 use hearth_types::{GroupSpec, ResourceKind, ResourceSpec};
 

@@ -3,8 +3,8 @@
 use crate::stories::cluster::{A, B, C, IP, TestCluster};
 use hearth_sim::Act;
 use hearth_sim::disk::DiskMode;
+use hearth_sim::disk_state::PathMode;
 use hearth_sim::layout::{Layout, address, group, ms};
-use hearth_sim::shared_disk::PathMode;
 use hearth_types::ResourceSpec;
 use std::time::Duration;
 

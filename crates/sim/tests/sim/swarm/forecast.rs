@@ -3,7 +3,7 @@
 use crate::seed_search::search_seeds_in_parallel;
 use crate::seeds::seeds;
 use crate::swarm::runs::requested_node_count;
-use hearth_control::{GroupView, LossView, Status};
+use hearth_api::{GroupView, LossView, Status};
 use hearth_sim::layout::ms;
 use hearth_sim::swarm::{draw_run, draw_sparse};
 use hearth_sim::{Act, FeatureAct, Rng, Simulator, crm, timeline};

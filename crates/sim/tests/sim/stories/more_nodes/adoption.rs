@@ -1,7 +1,7 @@
 //! `hearthd --adopt`: resources that are found running stay where they are (R-TAKE-14).
 
 use crate::stories::cluster::*;
-use hearth_control::{Reply, Request};
+use hearth_api::{Reply, Request};
 use hearth_sim::kernel::ActiveResource;
 use hearth_sim::{Act, Layout, Simulator};
 

@@ -1,7 +1,7 @@
 //! Faults in a three-node cluster, with one test for each fault.
 
 use crate::stories::cluster::*;
-use hearth_control::{GroupSelector, Reply, Request};
+use hearth_api::{GroupSelector, Reply, Request};
 use hearth_sim::Act;
 use hearth_sim::disk::DiskMode;
 use hearth_sim::layout::us;

@@ -3,7 +3,7 @@
 use crate::stories::cluster::*;
 use crate::stories::more_nodes::every_fault::{assert_recovers, cluster_with_three_groups, repair_all};
 use crate::stories::more_nodes::faults::start_three_nodes;
-use hearth_control::Request;
+use hearth_api::Request;
 
 #[test]
 fn two_of_three_nodes_start_after_initdead_and_the_third_joins_them() {

@@ -4,7 +4,7 @@ use crate::stories::cluster::*;
 use crate::stories::more_nodes::list_by_restart::{
     assert_converged, first_node_names, restart_daemon, set_node_list, start_cluster,
 };
-use hearth_control::{Reply, Request};
+use hearth_api::{Reply, Request};
 use hearth_types::NodeName;
 
 fn node_add_request(name: &str) -> Request {

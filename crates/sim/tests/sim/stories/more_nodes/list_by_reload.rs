@@ -4,7 +4,7 @@ use crate::stories::cluster::*;
 use crate::stories::more_nodes::list_by_restart::{
     assert_converged, restart_daemon, set_node_list, start_cluster, stop_daemon,
 };
-use hearth_control::{Reply, Request};
+use hearth_api::{Reply, Request};
 use hearth_controller::Input;
 use hearth_sim::agent::AgentFault;
 use hearth_types::NodeName;

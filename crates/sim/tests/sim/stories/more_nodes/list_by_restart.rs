@@ -2,7 +2,7 @@
 //! running, and no node acts on a partly applied list.
 
 use crate::stories::cluster::*;
-use hearth_control::Request;
+use hearth_api::Request;
 use hearth_sim::layout::us;
 use hearth_types::NodeName;
 

@@ -1,7 +1,7 @@
 //! Resource scripts that are installed on only some nodes.
 
 use crate::stories::cluster::*;
-use hearth_control::{GroupSelector, Request};
+use hearth_api::{GroupSelector, Request};
 use hearth_controller::Input;
 use hearth_types::{AgentClass, ResourceId};
 

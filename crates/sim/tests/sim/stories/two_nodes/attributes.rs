@@ -1,7 +1,7 @@
 //! Attributes that agents set are accepted at once, and committed only once.
 
 use crate::stories::cluster::*;
-use hearth_control::{AttributeScope, Reply, Request};
+use hearth_api::{AttributeScope, Reply, Request};
 
 fn set_score(cluster: &mut TestCluster, node: usize, value: Option<&str>) {
     let scope = AttributeScope::Run { node: NODE_NAMES[node].to_owned() };

@@ -2,7 +2,7 @@
 
 use crate::stories::cluster::*;
 use crate::stories::two_nodes::faults::start_pair;
-use hearth_control::{Reply, Request};
+use hearth_api::{Reply, Request};
 use hearth_controller::Input;
 use hearth_wire::PacketErrorKind;
 use std::net::IpAddr;

@@ -2,7 +2,7 @@
 
 use crate::stories::cluster::*;
 use crate::stories::two_nodes::faults::start_pair;
-use hearth_control::{GroupSelector, Reply, Request};
+use hearth_api::{GroupSelector, Reply, Request};
 use hearth_controller::Output;
 use std::collections::BTreeMap;
 

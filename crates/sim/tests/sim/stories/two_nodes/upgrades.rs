@@ -1,7 +1,7 @@
 //! R-WIRE-6: a pair whose daemons support different wire versions.
 
 use crate::stories::cluster::*;
-use hearth_control::Request;
+use hearth_api::Request;
 use hearth_controller::Output;
 use hearth_sim::agent::AgentFault;
 use hearth_types::PermitKind;

@@ -1,7 +1,8 @@
 //! Regression tests for daemon bugs that seeds with optional features have found.
 
 use super::with_script;
-use hearth_sim::swarm::{Run, draw_odd_scripts, draw_run, draw_sparse, play_catching_panics};
+use hearth_sim::run::Run;
+use hearth_sim::swarm::{draw_odd_scripts, draw_run, draw_sparse, play_catching_panics};
 
 #[track_caller]
 fn assert_passes(run: &Run) {

@@ -12,7 +12,8 @@ mod unreadable_peer;
 
 use hearth_sim::Mutant;
 use hearth_sim::act::{parse, parse_duration};
-use hearth_sim::swarm::{Run, Step, draw_without_features, play_catching_panics};
+use hearth_sim::run::{Run, Step};
+use hearth_sim::swarm::{draw_without_features, play_catching_panics};
 use std::time::Duration;
 
 /// Returns the run of `seed` with the steps of `script`, which has one action or wait (`run 25037us`) per line.

@@ -1,0 +1,36 @@
+//! Refuses a planned move to a node whose readiness test for the group is failing.
+//!
+//! An earlier failed start is no reason to refuse, because a move is the way to prove the repair.
+
+use crate::cluster::Cluster;
+use crate::dc::Dc;
+use crate::effects::refused;
+use hearth_api::{Reply, UNREADY_PREFIX};
+use hearth_cib::{ClusterState, Entry};
+use hearth_forecast::{Risk, readiness_risk};
+use hearth_types::GroupId;
+
+/// Checks the nodes that the groups would get from `entry`, which moves `groups`.
+pub(super) fn check_destinations(dc: &Dc, cluster: &Cluster, entry: &Entry, groups: &[GroupId]) -> Result<(), Reply> {
+    let has_failed_test =
+        |state: &&ClusterState| state.attributes.iter().any(|(_, name, _)| name.starts_with(UNREADY_PREFIX));
+    let Some(state) = cluster.cluster_state().filter(has_failed_test) else { return Ok(()) };
+    let mut next = state.clone();
+    // The caller reports a rejection.
+    let _ = next.apply(next.applied.next(), entry);
+    next.assignments.retain(|group, _| !groups.contains(group));
+
+    let destinations = hearth_scheduler::destinations(&next, &dc.live_view(cluster), |_, _| false);
+    for (group, destination) in state.model.groups.iter().zip(destinations) {
+        let Some(owner) = state.assignments.get(&group.id).map(|assignment| &assignment.node) else { continue };
+        let node = destination.node.filter(|node| node != owner);
+        if let Some(risk @ Risk::Unready { .. }) = node.and_then(|node| readiness_risk(state, group, &node)) {
+            let reason = format!("{} was not moved: {}", cluster.config().group_label(&group.id), risk.reason(owner));
+            let help = format!(
+                "fix that, and run `hearth drill --dry-run`; or try anyway with `hearth node standby {owner} --force`"
+            );
+            return Err(refused(reason, Some(&help), false));
+        }
+    }
+    Ok(())
+}

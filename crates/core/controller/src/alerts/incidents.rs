@@ -1,0 +1,220 @@
+//! Determines why a group has been interrupted.
+
+use crate::cluster::Cluster;
+use crate::effects::incidents::Incidents;
+use hearth_api::{Incident, IncidentKind};
+use hearth_cib::{ClusterState, Entry, MemberState, Report, ReportKind};
+use hearth_model::graph::NodeCheck;
+use hearth_scheduler::reason::render_reason;
+use hearth_types::output::summarize_failure;
+use hearth_types::{AssignmentId, GroupId, GroupSpec, NodeName, OpAction, ResourceId};
+use std::collections::BTreeMap;
+
+/// The last assignment of each group.
+type Owners = BTreeMap<GroupId, (NodeName, AssignmentId)>;
+
+/// The fact that shows that a group has been interrupted.
+#[derive(Clone, Copy)]
+pub(crate) enum Interruption<'a> {
+    /// The planner has withdrawn the group for this reason.
+    Decision(&'a str),
+    /// An operation of a member has failed with this message.
+    Failure(&'a ResourceId, OpAction, &'a str),
+    /// The cluster has declared the node lost.
+    NodeLoss,
+    /// The group is not running, and only the state of its node may show why.
+    Other,
+}
+
+impl<'a> Interruption<'a> {
+    /// Returns the interruption that a node's report shows, if any.
+    pub(crate) fn from_report(resource: &'a ResourceId, kind: &'a ReportKind) -> Option<Interruption<'a>> {
+        let (action, message) = match kind {
+            ReportKind::MonitorFailed { message, .. } => (OpAction::Monitor, message),
+            ReportKind::StartFailed { message, .. } => (OpAction::Start, message),
+            ReportKind::StopFailed { message, .. } => (OpAction::Stop, message),
+            ReportKind::ActionFailed { action, message, .. } => (*action, message),
+            ReportKind::Stale => return Some(Interruption::Other),
+            _ => return None,
+        };
+        Some(Interruption::Failure(resource, action, message))
+    }
+}
+
+/// Records the interruptions that an applied entry shows. `owners` must not include that entry yet.
+pub(crate) fn record_interruptions(incidents: &mut Incidents, cluster: &Cluster, owners: &Owners, entry: &Entry) {
+    let Some(state) = cluster.cluster_state() else { return };
+    let owner = |group| owners.get(group).map(|(node, _)| node);
+    match entry {
+        Entry::Batch(entries) => {
+            entries.iter().for_each(|entry| record_interruptions(incidents, cluster, owners, entry))
+        }
+        Entry::Assign { group, node, .. } if owner(group) == Some(node) => {}
+        Entry::Unassign { group, reason }
+        | Entry::Assign { group, reason, .. }
+        | Entry::Migrate { group, reason, .. }
+        | Entry::Limit { group, reason, first_excluded: Some(_) } => {
+            owner(group)
+                .into_iter()
+                .for_each(|node| record(incidents, cluster, group, node, Interruption::Decision(reason)));
+        }
+        Entry::Lost { node, .. } | Entry::Forced { node, .. } => {
+            for (group, _) in owners.iter().filter(|(_, (owner, _))| owner == node) {
+                record(incidents, cluster, group, node, Interruption::NodeLoss);
+            }
+        }
+        Entry::Report(Report { node, resource, kind, .. }) => {
+            let Some((group, _)) = state.model.resource(resource) else { return };
+            incidents.recheck(&group.id);
+            if let Some(interruption) =
+                Interruption::from_report(resource, kind).filter(|_| owner(&group.id) == Some(node))
+            {
+                record(incidents, cluster, &group.id, node, interruption);
+            }
+        }
+        Entry::Configure { .. } | Entry::Override { .. } | Entry::Admit { .. } | Entry::Renew { .. } => {
+            incidents.recheck_all()
+        }
+        _ => {}
+    }
+    entry.planned_group().into_iter().for_each(|group| incidents.recheck(group));
+}
+
+fn record(
+    incidents: &mut Incidents,
+    cluster: &Cluster,
+    group: &GroupId,
+    node: &NodeName,
+    interruption: Interruption<'_>,
+) {
+    if let Some(incident) = explain_interruption(incidents, cluster, group, node, interruption) {
+        incidents.insert(group, incident);
+    }
+}
+
+/// Returns the incident of a group as it is after an interruption on `node`. The first fault remains its cause.
+pub(crate) fn explain_interruption(
+    incidents: &Incidents,
+    cluster: &Cluster,
+    group: &GroupId,
+    node: &NodeName,
+    interruption: Interruption<'_>,
+) -> Option<Incident> {
+    let state = cluster.cluster_state()?;
+    let (mut kind, cause) = diagnose(cluster, state, state.model.group(group)?, node, interruption);
+    // Constraints pass a fault on to other groups.
+    let has_fault = |other: &Incident| other.kind == IncidentKind::Fault && other.node == node.as_str();
+    if kind < IncidentKind::Planned && !cluster.rules().is_empty() && incidents.all_ongoing().any(has_fault) {
+        kind = IncidentKind::Fault;
+    }
+
+    let is_recovery_failure = matches!(interruption, Interruption::Failure(_, OpAction::Start | OpAction::Stop, _));
+    Some(match incidents.ongoing(group) {
+        // A failed start or stop can turn a restart of one second into an outage of hours.
+        Some(earlier) if is_recovery_failure && !earlier.has_failed_recovery => Incident {
+            kind,
+            cause: format!("{}, and then {cause}", earlier.cause),
+            has_failed_recovery: true,
+            ..earlier.clone()
+        },
+        Some(earlier) if earlier.kind >= kind => earlier.clone(),
+        _ => Incident { node: node.to_string(), kind, cause, has_failed_recovery: is_recovery_failure, ended_at: None },
+    })
+}
+
+/// Returns the kind and the cause of an interruption of a group on `node`.
+fn diagnose(
+    cluster: &Cluster,
+    state: &ClusterState,
+    group: &GroupSpec,
+    node: &NodeName,
+    interruption: Interruption<'_>,
+) -> (IncidentKind, String) {
+    let decision = match interruption {
+        Interruption::Failure(resource, action, message) => {
+            return (IncidentKind::Fault, describe_failure(resource, node, action, message));
+        }
+        Interruption::Decision(reason) => Some(render_reason(reason, |_| false)),
+        Interruption::NodeLoss | Interruption::Other => None,
+    };
+
+    let (is_local, heartbeat) =
+        (node == cluster.local(), cluster.members().peer(node).and_then(|peer| peer.last_heartbeat.as_ref()));
+    let is_lost = matches!(interruption, Interruption::NodeLoss)
+        || !state.is_admitted(node)
+        || !(is_local || cluster.is_reachable(node));
+    let is_leaving = cluster.leaving().contains(node)
+        || heartbeat.is_some_and(|heartbeat| heartbeat.status == hearth_wire::NodeStatus::Leaving)
+        || (is_local && cluster.shutdown().is_some());
+    let cannot_write = if is_local { cluster.cannot_write() } else { cluster.peer_cannot_write(node) };
+
+    if (is_leaving && !is_lost) || state.nodes.get(node).is_none_or(|node| node.member == MemberState::Left) {
+        (IncidentKind::Planned, format!("hearthd was stopped on {node}"))
+    } else if cannot_write {
+        (IncidentKind::Fault, format!("{node} could not write its state (disk full or failing)"))
+    } else if is_lost {
+        (IncidentKind::Fault, format!("{node} stopped responding"))
+    } else if let Some(command) = describe_command(state, group, node, decision.as_deref()) {
+        (IncidentKind::Planned, command)
+    } else if let Some(fault) = describe_node_fault(cluster, state, group, node) {
+        (IncidentKind::Fault, fault)
+    } else if let Some(reason) = decision {
+        (IncidentKind::Decision, reason)
+    } else if state.versions.verification.is_some() {
+        (IncidentKind::Unknown, "it was restarted after a configuration change".to_owned())
+    } else {
+        (IncidentKind::Unknown, format!("it stopped running on {node}"))
+    }
+}
+
+/// Returns the operator's request that takes a group off a node. `decision` is the planner's reason.
+fn describe_command(
+    state: &ClusterState,
+    group: &GroupSpec,
+    node: &NodeName,
+    decision: Option<&str>,
+) -> Option<String> {
+    let overrides = &state.overrides;
+    if overrides.standby.contains_key(node) {
+        return Some(format!("{node} was drained"));
+    }
+    if state.placements.get(&group.id).is_some_and(|placement| !placement.allows_node(node)) {
+        return Some(decision.map_or_else(|| "planned move".to_owned(), |reason| format!("planned move ({reason})")));
+    }
+    let is_requested = state.model.is_witness(node)
+        || overrides.enabled_members(group).is_empty()
+        || group.resources.iter().any(|member| overrides.restarting.contains(&member.id));
+    decision.filter(|_| is_requested).map(str::to_owned)
+}
+
+/// Returns the fault that drives a group off a node that is still online.
+fn describe_node_fault(cluster: &Cluster, state: &ClusterState, group: &GroupSpec, name: &NodeName) -> Option<String> {
+    let node = state.nodes.get(name)?;
+    if let Some(unclean) = &node.unclean {
+        return Some(format!("{name} was unclean ({})", unclean.reason));
+    }
+    for (id, address) in group.resources.iter().filter_map(|member| Some((&member.id, member.address()?))) {
+        if node.unservable_resources.contains(id) {
+            return Some(format!("{name} lost the network link for {id}"));
+        }
+        if !state.attributes.is_empty() && hearth_scheduler::is_provider_overdue(state, name, address.ip) {
+            return Some(format!("{name} did not get {id} from its provider"));
+        }
+    }
+
+    let mut checks = cluster.graph().checks().get(&group.id).into_iter().flatten().map(|check| &check.attribute);
+    if let Some(check) = checks.find(|check| NodeCheck::parse_result(state.attribute(name, check)) == Some(false)) {
+        return Some(format!("the check {check} failed on {name}"));
+    }
+    let (reached, total) = node.ping_counts;
+    let is_worse =
+        state.nodes.values().any(|other| other.member == MemberState::Admitted && other.ping_counts.0 > reached);
+    is_worse.then(|| format!("{name} reached only {reached} of {total} ping nodes"))
+}
+
+/// Returns a clause such as `db failed to start on web1 (no such file)`.
+fn describe_failure(resource: &ResourceId, node: &NodeName, action: OpAction, message: &str) -> String {
+    let reason = Some(summarize_failure(message)).filter(|brief| !brief.is_empty()).map(|brief| format!(" ({brief})"));
+    let verb = if action == OpAction::Monitor { String::new() } else { format!(" to {action}") };
+    format!("{resource} failed{verb} on {node}{}", reason.unwrap_or_default())
+}

@@ -1,0 +1,252 @@
+//! Decides which facts deserve an alert: lost and rejoined nodes, takeovers and failures, as the log records them, and
+//! a silent peer whose loss cannot be decided.
+
+use crate::alerts::{alert_decided_entry, alert_locally, has_alert_scripts};
+use crate::cluster::Cluster;
+use crate::context::Context;
+use crate::effects::alert::AlertKind;
+use crate::effects::alert_queue::{Alerts, PendingTakeover};
+use hearth_api::IncidentKind;
+use hearth_cib::{ClusterState, Entry, MemberState, Report, ReportKind, ResourceState};
+use hearth_executor::ResourceEventKind;
+use hearth_types::{AutoFailback, GroupId, NodeName, OpAction, ResourceId, Timestamp};
+
+fn failure_alert(cluster: &Cluster, resource: &ResourceId, action: OpAction, code: Option<i32>) -> AlertKind {
+    let spec = cluster.cluster_state().and_then(|state| state.spec(resource));
+    AlertKind::Failed { resource: resource.clone(), action, code, monitor: spec.and_then(|spec| spec.monitor) }
+}
+
+/// Queues the alerts that follow from an applied entry.
+pub(crate) fn alert_applied_entry(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, entry: &Entry) {
+    match entry {
+        Entry::Forced { node, permit, .. } => {
+            let permit = cluster.decode_permit(*permit);
+            alert_node_lost(
+                alerts,
+                cluster,
+                now,
+                node,
+                format!("{node} is down; {} is continuing without it (permit: {permit}).", *cluster.local()),
+            );
+        }
+        Entry::Lost { node, .. } => alert_node_lost(
+            alerts,
+            cluster,
+            now,
+            node,
+            format!("{node} is down: a majority of the nodes is receiving no heartbeats from it."),
+        ),
+        // The node is still sending heartbeats, and will be fenced.
+        Entry::Batch(entries) => {
+            if let [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }] = &entries[..] {
+                alert_node_lost(alerts, cluster, now, node, format!("{node} is down: {reason}."));
+            }
+        }
+        Entry::Admit { node, .. } => {
+            alerts.history.reported_locally.remove(node);
+            if alerts.history.lost_nodes.remove(node) {
+                alert_decided_entry(
+                    alerts,
+                    cluster,
+                    now,
+                    AlertKind::NodeRejoined,
+                    node,
+                    format!("{node} has rejoined."),
+                );
+            }
+        }
+        Entry::Assign { group, node, reason } | Entry::Migrate { group, node, reason } => {
+            record_assignment(alerts, cluster, group, node, reason)
+        }
+        // A later start of a disabled group is not a takeover, on whichever node it happens.
+        Entry::Unassign { group, .. } => {
+            let is_disabled = |state: &ClusterState| {
+                state.model.group(group).is_some_and(|spec| state.overrides.enabled_members(spec).is_empty())
+            };
+            if cluster.cluster_state().is_some_and(is_disabled) {
+                alerts.history.last_owners.remove(group);
+            }
+        }
+        Entry::Report(report) => alert_resource_report(alerts, cluster, now, report),
+        _ => {}
+    }
+}
+
+fn alert_node_lost(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, node: &NodeName, text: String) {
+    alerts.history.silent_peers.remove(node);
+    alerts.history.reported_locally.remove(node);
+    if alerts.history.lost_nodes.insert(node.clone()) {
+        alert_decided_entry(alerts, cluster, now, AlertKind::NodeLost, node, text);
+    }
+}
+
+/// Records a new assignment of a group. The move counts as a takeover unless an operator requested it, it is a
+/// failback, or the previous owner released the group in an orderly way.
+fn record_assignment(alerts: &mut Alerts, cluster: &Cluster, group: &GroupId, to: &NodeName, reason: &str) {
+    let Some(state) = cluster.cluster_state() else { return };
+    let id = state.assignments.get(group).map(|assignment| assignment.id).unwrap_or_default();
+    let previous = alerts.history.last_owners.get(group).map(|(node, _)| node.clone());
+    let preferred = state.model.group(group).and_then(|spec| spec.preferred_nodes.first());
+    let is_failback = state.model.auto_failback == AutoFailback::On && preferred == Some(to);
+
+    let kind = alerts.history.incidents.ongoing(group).map(|incident| incident.kind);
+    let is_failover = kind == Some(IncidentKind::Fault);
+    let is_takeover = is_failover || !(is_failback || kind == Some(IncidentKind::Planned));
+
+    // A group that was already being taken over keeps its original source node.
+    let from = match alerts.history.takeovers.remove(group) {
+        Some(takeover) => Some(takeover.from),
+        None => previous.filter(|_| is_takeover),
+    };
+    if let Some(from) = from.filter(|from| from != to) {
+        let takeover = PendingTakeover { from, to: to.clone(), reason: reason.to_owned(), is_failover };
+        alerts.history.takeovers.insert(group.clone(), takeover);
+    }
+    alerts.history.last_owners.insert(group.clone(), (to.clone(), id));
+}
+
+fn alert_resource_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, report: &Report) {
+    let (resource, node) = (&report.resource, &report.node);
+    let (action, code, message) = match &report.kind {
+        ReportKind::Started => {
+            return alert_if_takeover_complete(alerts, cluster, now, resource);
+        }
+        ReportKind::Stopped
+        | ReportKind::NotRunning
+        | ReportKind::Running
+        | ReportKind::Sent
+        | ReportKind::Outlook(_)
+        | ReportKind::Stale => return,
+        ReportKind::MigrationFailed { code, message } => (OpAction::MigrateTo, *code, message),
+        ReportKind::StartFailed { code, message } => (OpAction::Start, *code, message),
+        ReportKind::StopFailed { code, message } => (OpAction::Stop, *code, message),
+        ReportKind::StopForced { message } => (OpAction::Stop, None, message),
+        ReportKind::MonitorFailed { code, message } => (OpAction::Monitor, *code, message),
+        ReportKind::ProbeFailed { code, message } => (OpAction::Probe, *code, message),
+        ReportKind::ActionFailed { action, code, message } => (*action, *code, message),
+        ReportKind::Unexpected { .. } => {
+            let key = (resource.clone(), node.clone(), OpAction::Probe);
+            let Some(failure) = cluster.cluster_state().and_then(|state| state.failures.get(&key)) else {
+                return;
+            };
+            (OpAction::Probe, None, &failure.message)
+        }
+    };
+
+    alerts.totals.count_failure(resource, action);
+    if *node == *cluster.local() && alerts.history.alerted_failures.remove(&(resource.clone(), action)) {
+        return;
+    }
+
+    let kind = failure_alert(cluster, resource, action, code);
+    let text = format!("{resource} on {node}: {action} failed: {}.", message.trim_end_matches('.'));
+    alert_decided_entry(alerts, cluster, now, kind, node, text);
+}
+
+/// Alerts about the takeover of the group that contains `resource`, once all enabled members are running.
+fn alert_if_takeover_complete(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, resource: &ResourceId) {
+    let Some(state) = cluster.cluster_state() else { return };
+    let Some((group, _)) = state.model.resource(resource) else { return };
+    let Some(takeover) = alerts.history.takeovers.get(&group.id) else { return };
+    let is_running =
+        |id: &ResourceId| state.states.get(&(id.clone(), takeover.to.clone())) == Some(&ResourceState::Started);
+    if !state.overrides.enabled_members(group).iter().all(|member| is_running(&member.id)) {
+        return;
+    }
+
+    let group = group.id.clone();
+    let Some(PendingTakeover { from, to, reason, is_failover }) = alerts.history.takeovers.remove(&group) else {
+        return;
+    };
+    if is_failover {
+        alerts.totals.count_failover(&group);
+    }
+    let text =
+        format!("{} is running on {to}, taken over from {from}: {reason}.", cluster.config().group_label(&group));
+    alert_decided_entry(alerts, cluster, now, AlertKind::Takeover { group }, &to, text);
+}
+
+/// Alerts about a failed local operation while there is no quorum. No DC would learn of the failure then.
+pub(crate) fn alert_local_failure(
+    alerts: &mut Alerts,
+    cluster: &Cluster,
+    now: Timestamp,
+    note: &hearth_executor::ResourceEvent,
+) {
+    let action = match note.kind {
+        ResourceEventKind::StartFailed => OpAction::Start,
+        ResourceEventKind::StopFailed | ResourceEventKind::StopForced => OpAction::Stop,
+        ResourceEventKind::MonitorFailed => OpAction::Monitor,
+        ResourceEventKind::MigrationFailed => OpAction::MigrateTo,
+        ResourceEventKind::ProbeFailed => OpAction::Probe,
+        _ => return,
+    };
+
+    let Some(resource) = note.resource.clone().filter(|_| has_alert_scripts(cluster) && !cluster.has_quorum()) else {
+        return;
+    };
+    alerts.history.alerted_failures.insert((resource.clone(), action));
+    let text = format!("{resource} on {}: {}.", *cluster.local(), note.text.trim_end_matches('.'));
+
+    let kind = failure_alert(cluster, &resource, action, None);
+    alert_locally(alerts, cluster, now, kind, &cluster.local().clone(), text);
+}
+
+/// Records that a peer has fallen silent. If its loss is not decided within `deadtime`, this node may alert about it by
+/// itself.
+pub(crate) fn record_silent_peer(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, node: &NodeName) {
+    alerts.history.silent_peers.insert(node.clone(), now + cluster.config().cluster.timing.deadtime);
+}
+
+/// Alerts about silent peers whose loss cannot be decided for lack of a quorum, and about their return.
+pub(crate) fn alert_undecided_losses(cx: &mut Context<'_>, blocked_reason: Option<&str>) {
+    let (cluster, now) = (cx.cluster, cx.now);
+    if cx.fx.alerts.history.silent_peers.is_empty() && cx.fx.alerts.history.reported_locally.is_empty() {
+        return;
+    }
+
+    for (node, due_at) in cx.fx.alerts.history.silent_peers.clone() {
+        let member = cluster.cluster_state().map(|state| state.nodes.get(&node).map(|node| node.member));
+        let is_decided = matches!(member, Some(None | Some(MemberState::Left | MemberState::NeverJoined)));
+        if is_decided || cluster.members().is_alive(&node) || cx.fx.alerts.history.lost_nodes.contains(&node) {
+            cx.fx.alerts.history.silent_peers.remove(&node);
+        } else if now >= due_at && !cluster.has_quorum() && cluster.shutdown().is_none() {
+            cx.fx.alerts.history.silent_peers.remove(&node);
+            alert_silent_peer(cx, &node, blocked_reason);
+        }
+    }
+
+    for node in cx.fx.alerts.history.reported_locally.clone() {
+        if cluster.members().is_alive(&node) {
+            cx.fx.alerts.history.reported_locally.remove(&node);
+            cx.fx.alerts.history.lost_nodes.remove(&node);
+            alert_locally(
+                &mut cx.fx.alerts,
+                cluster,
+                now,
+                AlertKind::NodeRejoined,
+                &node,
+                format!("Heartbeats from {node} are reaching {} again.", *cluster.local()),
+            );
+        }
+    }
+}
+
+/// Alerts about a silent peer while there is no quorum. Among the nodes that are in contact, only the one with the
+/// lowest name sends the alert.
+fn alert_silent_peer(cx: &mut Context<'_>, node: &NodeName, blocked_reason: Option<&str>) {
+    let (cluster, now) = (cx.cluster, cx.now);
+    cx.fx.alerts.history.lost_nodes.insert(node.clone());
+    if cluster.members().peers().any(|(name, peer)| peer.is_alive() && *name < *cluster.local()) {
+        return;
+    }
+
+    cx.fx.alerts.history.reported_locally.insert(node.clone());
+    let reason = match blocked_reason {
+        Some(reason) => reason.to_owned(),
+        None => "no majority of the nodes is in contact, so the remaining nodes are stopping their groups".to_owned(),
+    };
+    let text =
+        format!("{} is receiving no heartbeats from {node}, and nothing can fail over: {reason}.", *cluster.local());
+    alert_locally(&mut cx.fx.alerts, cluster, now, AlertKind::NodeLost, node, text);
+}

@@ -1,0 +1,209 @@
+//! Determines when a command that changes the overrides is complete, and with which result.
+
+use crate::cluster::Cluster;
+use crate::requests::{CommandGoal, Undo};
+use hearth_api::Reply;
+use hearth_cib::{ClusterState, Failure, MemberState, Override};
+use hearth_scheduler::{LiveView, Plan};
+use hearth_types::output::summarize_failure;
+use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
+
+/// The most groups that a reply names as not running.
+const MAX_LISTED_GROUPS: usize = 10;
+
+/// Returns the resources that a change names.
+fn affected_resources<'a>(
+    state: &'a ClusterState,
+    change: &'a Override,
+) -> impl Iterator<Item = (&'a GroupSpec, &'a ResourceSpec)> {
+    state.model.resources().filter(move |(_, spec)| match change {
+        Override::Standby(node) | Override::Online(node) => state.active_flag(&spec.id, node).is_some(),
+        Override::Disable(names) | Override::Enable(names) => names.iter().any(|name| name == spec.primitive()),
+        Override::Restart(ids) => ids.contains(&spec.id),
+    })
+}
+
+/// Returns a group in which the change itself has not taken effect yet.
+fn unfinished_group<'a>(state: &'a ClusterState, change: &'a Override) -> Option<&'a GroupSpec> {
+    let has_instance = |name: &str| {
+        affected_resources(state, change)
+            .any(|(_, spec)| spec.primitive() == name && state.running_node(&spec.id).is_some())
+    };
+    let is_unfinished = |spec: &ResourceSpec| match change {
+        Override::Standby(node) => state.is_admitted(node),
+        Override::Online(_) => false,
+        Override::Disable(_) => state.nodes_awaiting_stop(&spec.id).next().is_some(),
+        Override::Enable(_) => spec.is_cloned() && !has_instance(spec.primitive()),
+        Override::Restart(_) => state.overrides.restarting.contains(&spec.id),
+    };
+    affected_resources(state, change).find(|(_, spec)| is_unfinished(spec)).map(|(group, _)| group)
+}
+
+/// Returns true if the opposite command has undone a change.
+fn is_superseded(state: &ClusterState, change: &Override) -> bool {
+    let overrides = &state.overrides;
+    match change {
+        Override::Standby(node) => !overrides.standby.contains_key(node),
+        Override::Online(node) => overrides.standby.contains_key(node),
+        Override::Disable(names) => names.iter().any(|name| !overrides.disabled.contains_key(name)),
+        Override::Enable(names) => names.iter().any(|name| overrides.disabled.contains_key(name)),
+        Override::Restart(_) => false,
+    }
+}
+
+/// Describes the failed starts of resources that the operator has started or restarted, and that now run on another node.
+fn describe_failed_starts(state: &ClusterState, change: &Override) -> Vec<String> {
+    let starts = matches!(change, Override::Enable(_) | Override::Restart(_));
+    let is_subject = |id: &ResourceId| starts && affected_resources(state, change).any(|(_, spec)| spec.id == *id);
+    let failures = state.failures.iter().filter(|((id, _, action), _)| *action == OpAction::Start && is_subject(id));
+    let notes = failures.map(|((id, node, _), failure)| {
+        format!("{id} failed to start on {node}: {}", summarize_failure(&failure.message))
+    });
+    notes.take(MAX_LISTED_GROUPS).collect()
+}
+
+fn success_message(state: &ClusterState, change: &Override) -> String {
+    let mut nodes: Vec<&str> = affected_resources(state, change)
+        .filter_map(|(_, spec)| state.running_node(&spec.id))
+        .map(NodeName::as_str)
+        .collect();
+    nodes.sort_unstable();
+    nodes.dedup();
+    let nodes = nodes.join(", ");
+    match change {
+        Override::Standby(node) => format!("{node} is drained; `hearth node online {node}` ends that."),
+        Override::Online(node) => format!("{node} is online and can run resources again."),
+        Override::Disable(names) => format!("Stopped and disabled: {}.", names.join(", ")),
+        Override::Enable(names) => format!("Started on {nodes}: {}.", names.join(", ")),
+        Override::Restart(ids) => {
+            format!("Restarted on {nodes}: {}.", ids.iter().map(ResourceId::as_str).collect::<Vec<_>>().join(", "))
+        }
+    }
+}
+
+/// Returns the reply to an override command that has completed or cannot make further progress, and `None` while it is
+/// in progress. `groups` lists the groups that should be running afterwards. Sets the reason in `undo` if one of them cannot start.
+pub(super) fn override_outcome(
+    cluster: &Cluster,
+    state: &ClusterState,
+    (change, undo): (&Override, &mut Option<Undo>),
+    groups: &[GroupId],
+    took_ms: u64,
+    alive: impl FnOnce() -> LiveView,
+) -> Option<Reply> {
+    if is_superseded(state, change) {
+        let reason = format!("`hearth {change}` was undone by a later change before it was complete");
+        return Some(Reply::Failed { reason, help: Some("see `hearth timeline`".to_owned()) });
+    }
+
+    let is_down = |group: &&GroupSpec| !state.is_running(group) && !state.overrides.enabled_members(group).is_empty();
+    let down = || groups.iter().filter_map(|id| state.model.group(id)).filter(is_down);
+    let unfinished = unfinished_group(state, change);
+    if unfinished.is_none() && down().next().is_none() {
+        if let Some(Undo::Because(reason)) = undo {
+            let help =
+                "fix that, run `hearth clear`, and repeat the command; --force drains the node anyway".to_owned();
+            return Some(Reply::Failed { reason: format!("the drain was undone, because {reason}"), help: Some(help) });
+        }
+        let notes = describe_failed_starts(state, change).into_iter().chain(absent_peer_note(cluster, state, change));
+        return Some(Reply::Done { text: success_message(state, change), took_ms, notes: notes.collect() });
+    }
+
+    if state.may_be_active.keys().any(|(id, node)| is_resource_changing(cluster, state, id, node)) {
+        return None;
+    }
+    let alive = alive();
+    let plan = Some(hearth_scheduler::plan(state, &alive)).filter(|plan| plan.actions.is_empty())?;
+    let explain =
+        |group: &GroupSpec| format!("{} is not running: {}", group.id, explain_group_state(state, &plan, group));
+    let (group, reason) = match unfinished {
+        Some(group) if !matches!(change, Override::Enable(_)) => {
+            (group, format!("{} has not stopped: {}", group.id, explain_group_state(state, &plan, group)))
+        }
+        None if matches!(change, Override::Standby(_)) => {
+            if let Some(reason) = describe_harm(state, &alive, &plan, down()).filter(|_| undo.is_some()) {
+                *undo = Some(Undo::Because(reason));
+                return None;
+            }
+            let notes = down().take(MAX_LISTED_GROUPS).map(explain).collect();
+            return Some(Reply::Done { text: success_message(state, change), took_ms, notes });
+        }
+        _ => unfinished.or_else(|| down().next()).map(|group| (group, explain(group)))?,
+    };
+    let effect = if matches!(undo, Some(Undo::Because(_))) { "was undone" } else { "remains in effect" };
+    Some(Reply::Failed { reason, help: Some(format!("the command {effect}; see `hearth why {}`", group.id)) })
+}
+
+/// Returns why a fault keeps one of these groups down. A group that the configuration allows on no other node is expected to stop.
+fn describe_harm<'a>(
+    state: &ClusterState,
+    alive: &LiveView,
+    plan: &Plan,
+    mut down: impl Iterator<Item = &'a GroupSpec>,
+) -> Option<String> {
+    down.find_map(|group| {
+        let has_fault = state.node_order.iter().any(|node| hearth_scheduler::has_fault(state, alive, group, node));
+        let reason = || format!("{} is not running: {}", group.id, explain_group_state(state, plan, group));
+        has_fault.then(|| describe_failed_start(state, group, &CommandGoal::Applied).unwrap_or_else(reason))
+    })
+}
+
+/// Returns a warning if `hearth resource stop` will later reach a peer that may be running the resource on its own.
+pub(super) fn absent_peer_note(cluster: &Cluster, state: &ClusterState, change: &Override) -> Option<String> {
+    let peer = cluster.pair_peer().filter(|_| matches!(change, Override::Disable(_)))?;
+    let local = cluster.local();
+    matches!(state.nodes.get(&peer)?.member, MemberState::Lost | MemberState::NeverJoined).then(|| {
+        format!(
+            "{peer} is offline, and this command will also apply there when the nodes meet. To stop only the copy on {local}, run \
+             `hearth node standby {local} --force`, and then undo this command with `hearth resource start`"
+        )
+    })
+}
+
+/// Returns true if a node is still working on a resource.
+pub(crate) fn is_resource_changing(cluster: &Cluster, state: &ClusterState, id: &ResourceId, node: &NodeName) -> bool {
+    let Some((group, _)) = state.model.resource(id).filter(|_| state.is_admitted(node)) else { return false };
+    let is_wanted = state.assignment_for(id, node).is_some();
+    let is_stuck = |member: &ResourceSpec| {
+        let policy = &cluster.failure_policy();
+        state.is_blocked(&member.id, node)
+            || (is_wanted && state.is_banned_by_failed_start(policy, &member.id, node))
+            || state.blocking_failure(policy, &member.id, node).is_some()
+    };
+
+    let is_settled = is_wanted && state.is_started(id, node);
+    !is_settled
+        && !group.resources.iter().any(is_stuck)
+        && state.maintenance_of(&group.id).is_none()
+        && cluster.unmanaged_reason(state, group).is_none()
+}
+
+/// Returns why a group is in its present state.
+fn explain_group_state(state: &ClusterState, plan: &Plan, group: &GroupSpec) -> String {
+    let failed_stop = group.resources.iter().find_map(|member| {
+        let node = state.active_nodes(&member.id).find(|node| state.is_blocked(&member.id, node))?;
+        Some(format!("the stop of {} failed on {node}", member.id))
+    });
+    let lost = || {
+        let node = group.resources.iter().find_map(|member| state.blocking_lost_node(member))?;
+        Some(format!("it may still be active on {node}, which is offline"))
+    };
+    let planned = || {
+        let placement = plan.placements.get(state.model.group_position(&group.id)?)?;
+        Some(placement.blocked.clone().unwrap_or_else(|| placement.reason.clone()))
+    };
+    failed_stop.or_else(lost).or_else(planned).unwrap_or_default()
+}
+
+/// Describes the newest failed start of the group on a node that meets the goal, which explains why the group is not
+/// there.
+pub(super) fn describe_failed_start(state: &ClusterState, group: &GroupSpec, goal: &CommandGoal) -> Option<String> {
+    let describe_failure = |((resource, node, action), failure): (&(ResourceId, NodeName, OpAction), &Failure)| {
+        let is_on_target = *action == OpAction::Start && goal.is_met_by(node, Some(group));
+        let is_member = group.resources.iter().any(|member| member.id == *resource);
+        let reason = hearth_types::output::summarize_failure(&failure.message);
+        let detail = if reason.is_empty() { reason } else { format!(": {reason}") };
+        (is_on_target && is_member).then(|| (failure.index, format!("{resource} could not start on {node}{detail}")))
+    };
+    state.failures.iter().filter_map(describe_failure).max().map(|(_, text)| text)
+}

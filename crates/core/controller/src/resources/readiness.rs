@@ -1,0 +1,102 @@
+//! Publishes why groups would not start on this node: failed readiness tests, and starts that have failed here.
+//!
+//! Only the forecast reads these attributes, so they never stop, move or prevent anything.
+
+use super::Resources;
+use crate::cluster::Cluster;
+use hearth_api::{START_FAILED_PREFIX, UNREADY_PREFIX};
+use hearth_cib::{AttributeOwner, ClearSubject, ClusterState, Entry};
+use hearth_types::output::summarize_failure;
+use hearth_types::{GroupId, MembershipGeneration, OpAction, ResourceId, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The most attributes of each kind for one node. The agents need room for theirs, and one is enough to degrade the health.
+const MAX_ATTRIBUTES_PER_KIND: usize = 32;
+/// The most characters of a reason that enter the cluster state.
+const MAX_REASON_CHARS: usize = 250;
+
+/// The facts from which the attributes follow.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct LocalReadiness {
+    /// The reason for each group whose test is failing.
+    failed_tests: BTreeMap<GroupId, String>,
+    /// The failed starts that the cluster state still counts, each with the membership generation of this node then.
+    failed_starts: BTreeMap<ResourceId, MembershipGeneration>,
+}
+
+impl Resources {
+    pub(crate) fn set_failed_tests(&mut self, failures: BTreeMap<GroupId, String>) {
+        self.readiness.get_or_insert_default().failed_tests = failures;
+    }
+
+    /// Keeps the attribute of a failed start if `entry` only lets that failure expire.
+    pub(crate) fn remember_expired_start(&mut self, cluster: &Cluster, entry: &Entry) {
+        if let (Entry::FailureExpired { resource, node, action: OpAction::Start, .. }, Some(readiness)) =
+            (entry, &mut self.readiness)
+            && node == cluster.local()
+        {
+            readiness.failed_starts.remove(resource);
+        }
+    }
+
+    /// Removes the failed starts that the entry of `hearth clear` covers, on all nodes.
+    pub(crate) fn forget_failed_starts(&mut self, state: &ClusterState, now: Timestamp, entry: &Entry) {
+        let is_cleared = |id: ResourceId| {
+            let entries = if let Entry::Batch(entries) = entry { &entries[..] } else { std::slice::from_ref(entry) };
+            entries.iter().any(|entry| match entry {
+                Entry::Clear { subject: ClearSubject::Resource(named), .. } => *named == id,
+                Entry::Clear { subject: ClearSubject::Group(named), .. } => {
+                    state.model.resource(&id).is_some_and(|(group, _)| group.id == *named)
+                }
+                entry => matches!(entry, Entry::Clear { .. }),
+            })
+        };
+        for (owner, name, _) in state.attributes.iter() {
+            if name.strip_prefix(START_FAILED_PREFIX).is_some_and(|id| is_cleared(id.into())) {
+                self.attributes.set_attribute(state, now, owner.clone(), name, None);
+            }
+        }
+    }
+
+    /// Brings the attributes up to date. Does nothing before the driver's first report, which older recordings lack.
+    pub(crate) fn publish_readiness(&mut self, cluster: &Cluster, state: &ClusterState, now: Timestamp) {
+        let (Some(readiness), local) = (&mut self.readiness, cluster.local()) else { return };
+        let shorten = |reason: &str| Some(reason.chars().take(MAX_REASON_CHARS).collect::<String>());
+
+        let stored = state.attributes.transient_names(local).filter(|name| name.starts_with(UNREADY_PREFIX));
+        let mut tests: BTreeMap<String, Option<String>> = stored.map(|name| (name.to_owned(), None)).collect();
+        let failed = readiness.failed_tests.iter().take(MAX_ATTRIBUTES_PER_KIND);
+        tests.extend(failed.map(|(group, reason)| (format!("{UNREADY_PREFIX}{group}"), shorten(reason))));
+        tests.into_iter().for_each(|(name, value)| self.attributes.set_local_attribute(cluster, now, &name, value));
+
+        let (owner, generation) = (AttributeOwner::Node(local.clone()), state.nodes[local].generation);
+        let mut set = |id: &ResourceId, value| {
+            self.attributes.set_attribute(state, now, owner.clone(), &format!("{START_FAILED_PREFIX}{id}"), value);
+        };
+        // A command, an edit or a revert ends a failure for good. A restart of the daemon repairs nothing.
+        readiness.failed_starts.retain(|id, seen_in| {
+            let is_counted = state.failure_count(id, local, OpAction::Start) > 0;
+            if !is_counted && *seen_in == generation {
+                set(id, None);
+            }
+            is_counted
+        });
+
+        let failures =
+            state.failures.iter().filter(|((_, node, action), _)| node == local && *action == OpAction::Start);
+        for ((id, ..), failure) in failures.take(MAX_ATTRIBUTES_PER_KIND) {
+            if !state.is_started(id, local) && readiness.failed_starts.insert(id.clone(), generation).is_none() {
+                set(id, shorten(&summarize_failure(&failure.message)));
+            }
+        }
+        let remembered =
+            state.attributes.names_of(owner.clone()).filter_map(|name| name.strip_prefix(START_FAILED_PREFIX));
+        for id in remembered
+            .map(ResourceId::from)
+            .filter(|id| state.is_started(id, local) || state.model.resource(id).is_none())
+        {
+            set(&id, None);
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Creates a node from its configuration, its stored state and the note that the previous daemon left in /run.
+
+use crate::Severity;
+use crate::admin::node_list::NodeListChanges;
+use crate::admin::old_protocol::RewriteState;
+use crate::agreement::Agreement;
+use crate::cluster::node_list::founding_nodes;
+use crate::cluster::replica::Replica;
+use crate::cluster::{Cluster, DaemonStart};
+use crate::context::Context;
+use crate::dc::Dc;
+use crate::effects::Effects;
+use crate::effects::alert_queue::Alerts;
+use crate::epoch::EpochState;
+use crate::fencing::Fencing;
+use crate::fencing::right::FencingRight;
+use crate::lease::{BootNote, Lease};
+use crate::node::Node;
+use crate::requests::Requests;
+use crate::resources::Resources;
+use hearth_config::Config;
+use hearth_ledger::RestoreError;
+use hearth_types::{Incarnation, NodeIdentity, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The initial conditions of a node. Together with the inputs, they determine every output.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Start {
+    /// The validated configuration.
+    pub config: Config,
+    /// The identity to use if there is no stored state.
+    pub fresh_identity: NodeIdentity,
+    /// The random id of this start of the daemon.
+    pub incarnation: Incarnation,
+    /// The seed of all random generators.
+    pub seed: u64,
+    /// The content of the state file, if there is one.
+    pub state: Option<String>,
+    /// The log lines that follow the state file, oldest first. The reader omits a torn last line.
+    pub log: Vec<String>,
+    /// The content of the note in /run, if it was written under the current boot id.
+    #[serde(rename = "volatile")]
+    pub boot_note_json: Option<String>,
+    /// The end of the previous daemon's lease, if it was written under the current boot id.
+    #[serde(rename = "volatile_lease")]
+    pub previous_lease_end: Option<Timestamp>,
+    /// The wall time since the state was last written, if known. It is used only in messages.
+    #[serde(default)]
+    pub written_ago: Option<Duration>,
+    /// True for `hearthd --adopt`: keep the resources that are found running, if this node has never been a member.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adopt: bool,
+    /// The current time.
+    pub now: Timestamp,
+    /// The version of the daemon, for the status.
+    pub version: String,
+}
+
+/// The reason why a node cannot be created.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The state file cannot be parsed or used. It is not overwritten.
+    #[error(transparent)]
+    State(#[from] RestoreError),
+}
+
+/// The kind of timer that causes a deadline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TimerKind {
+    /// A heartbeat is due.
+    Keepalive,
+    /// A peer, link or ping node will count as late or dead.
+    Silence,
+    /// An operation or a group is waiting for this time.
+    Operation,
+    /// The replicated log needs a tick or a retransmission.
+    #[serde(rename = "Ledger")]
+    Log,
+}
+
+fn log_params(config: &Config, digest: u64, fresh_identity: NodeIdentity, seed: u64) -> hearth_ledger::LogParams {
+    hearth_ledger::LogParams {
+        local: config.cluster.local.clone(),
+        fresh_identity,
+        nodes: founding_nodes(config),
+        digest,
+        retry_interval: config.cluster.timing.deadtime,
+        seed,
+    }
+}
+
+fn report_start(cx: &mut Context<'_>, had_state: bool, is_alone: bool) {
+    let text = match (had_state, is_alone) {
+        (false, _) => "hearthd started without saved state.",
+        (true, true) => "hearthd started; it was running without its peer before, and continues to do so.",
+        (true, false) => "hearthd started; its saved state must be confirmed by another node first.",
+    };
+    cx.note(Severity::Info, "started", cx.cluster.local().clone(), text.to_owned());
+}
+
+/// Creates a node from its configuration, its stored state and the previous daemon's note.
+///
+/// # Errors
+/// Fails if the state file cannot be parsed or belongs to another node. Nothing is changed in that case.
+pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
+    let digest = hearth_config::config_digests(&start.config);
+    let (written_ago, adopt) = (start.written_ago, start.adopt);
+    let Start {
+        config,
+        fresh_identity,
+        incarnation,
+        seed,
+        state,
+        log,
+        boot_note_json,
+        previous_lease_end,
+        now,
+        version,
+        ..
+    } = start;
+    let params = log_params(&config, digest.0, fresh_identity, seed);
+    let replica = Replica::restore(params, state.as_deref(), &log)?;
+    let boot_note: BootNote = boot_note_json.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+
+    // A sole voter resumes by itself only if it has had no contact with the peer since it began to run alone (R-MEM-8).
+    // It resumes at once if the previous daemon's lease is still valid, and otherwise after it has listened (see
+    // `hearth_fencer::decide_takeover`).
+    //
+    // If the disk was rolled back (R-LEDGER-3), the previous daemon's note is void: neither its lease nor its right to
+    // fence is inherited (R-PAIR-3).
+    let (identity, write_counter) = (replica.identity(), replica.write_counter_at_start());
+    let is_note_valid = boot_note.matches_storage(identity, write_counter);
+    let rolled_back_from = boot_note.rolled_back_from(identity, write_counter);
+    let is_alone = rolled_back_from.is_none() && replica.is_sole_voter() && !replica.has_seen_peer();
+    let is_confirmed = is_alone && is_note_valid && previous_lease_end.is_some_and(|end| now < end);
+
+    let had_state = state.is_some();
+    let mut resources = Resources::new(config.cluster.local.clone(), incarnation, now);
+    let daemon = DaemonStart { incarnation, version, had_state, inherited_peer_tiebreaker: boot_note.tiebreaker };
+    let mut cluster = Cluster::new(config, digest, replica, daemon, now);
+    let agreement = Agreement::new(now);
+    let watchdog = cluster.config().cluster.watchdog.clone();
+    let fencing_right = FencingRight::from_boot_note((boot_note.may_fence, boot_note.fence_target.clone()));
+    let fencing = Fencing::with_inherited_right(if is_note_valid { fencing_right } else { FencingRight::Missing });
+    let mut lease = Lease::new(now, boot_note, watchdog, previous_lease_end, is_confirmed);
+    let mut fx = Effects::new(Alerts::new(cluster.cluster_state()));
+
+    lease.restore_clean_stop(&mut cluster, written_ago);
+    resources.set_shadow_state(cluster.empty_shadow_state());
+    // The state that was read from disk is already durable.
+    cluster.note_revocations(now);
+    cluster.update_generations();
+    lease.abandon_unsupported_epoch(&mut cluster, &mut resources);
+    report_start(
+        &mut Context::new(&cluster, &mut fx, now),
+        had_state,
+        is_confirmed || (is_alone && !cluster.may_start_alone()),
+    );
+    cluster.begin_adoption(&mut fx, now, adopt, !lease.inherited_resources().is_empty());
+
+    if let Some(members) = cluster.replica().node_addresses() {
+        cluster.connectivity_mut().restore_member_addresses(members);
+    }
+    if let Some((epoch, spent)) = cluster.replica().released_assignments() {
+        resources.executor_mut().restore_released_assignments(epoch, spent);
+    }
+
+    let mut node = Node {
+        fx,
+        resources,
+        dc: Dc::default(),
+        agreement,
+        lease,
+        epoch: EpochState::default(),
+        node_changes: NodeListChanges::default(),
+        rewriting: RewriteState::default(),
+        installer: crate::admin::versions::VersionInstaller::default(),
+        verifier: None,
+        merger: crate::admin::merge::MergeState::default(),
+        requests: Requests::default(),
+        next_deadline: (now, TimerKind::Keepalive),
+        idle: Default::default(),
+        fencing,
+        cluster,
+    };
+    node.initialize(now, rolled_back_from);
+    Ok(node)
+}

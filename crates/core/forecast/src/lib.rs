@@ -1,0 +1,257 @@
+//! Predicts what the loss of each node would do to each group. [`dry_run`] predicts the agent calls that a change would cause.
+//!
+//! The crate has no rules of its own. It passes the evidence that a power loss would produce to the takeover decision,
+//! and applies the resulting entries to a copy of the cluster state. It then asks the planner where the groups would
+//! go. `hearth status` does this for the live cluster state, and `hearth check` for a [`HealthyPreview`] of a healthy
+//! cluster.
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod change;
+mod choice;
+pub mod dry_run;
+mod preview;
+mod readiness;
+mod risk;
+mod summary;
+mod takeover;
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use alloc::{format, vec};
+use hearth_api::LossView;
+use hearth_cib::ClusterState;
+use hearth_config::ClusterConfig;
+use hearth_scheduler::reason::render_condition;
+use hearth_scheduler::{Destination, DestinationBlocker, LiveView, destinations};
+use hearth_types::{GroupId, GroupSpec, NodeName};
+
+pub use change::groups_stranded_by;
+pub use preview::HealthyPreview;
+pub use readiness::{
+    CANNOT_FENCE_ATTRIBUTE, CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, Watchdog, cannot_fence_value, readiness_risk,
+};
+pub use risk::Risk;
+pub use summary::protection_summary;
+pub use takeover::takeover_policy;
+
+use takeover::TakeoverOutcome;
+
+/// The inputs of a forecast.
+#[derive(Clone, Copy)]
+pub struct ForecastInputs<'a> {
+    /// The settings of ha.cf.
+    pub settings: &'a ClusterConfig,
+    /// The cluster state, which includes what each node has reported about ping nodes, checks, agents and fence devices.
+    pub cluster_state: &'a ClusterState,
+    /// The planner's other inputs.
+    pub view: &'a LiveView,
+    /// The watchdog that each node has armed.
+    pub watchdogs: &'a BTreeMap<NodeName, Watchdog>,
+    /// True if the peer's own ha.cf has the fence devices for this node, which `settings` omits.
+    pub peer_has_own_devices: bool,
+    /// True if a node loses only its daemon and still answers on the network, and false if it loses power.
+    pub is_host_up: bool,
+}
+
+/// The effect of the loss of one node on one group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeLoss {
+    /// The node that is lost.
+    pub node: NodeName,
+    /// The node that the planner would choose for the group.
+    pub successor: Option<NodeName>,
+    /// Why the group would be down or impaired; `None` if it would fail over.
+    pub risk: Option<Risk>,
+}
+
+/// The effects of the loss of each node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Forecast {
+    /// For each group, in the order of the model, the node losses that would move or stop it. The loss of the group's
+    /// owner comes first.
+    pub groups: Vec<Vec<NodeLoss>>,
+}
+
+impl NodeLoss {
+    /// Returns the effect of this node loss in the form that the status shows. The remedy is derived from `state`.
+    pub fn to_status_view(&self, state: &ClusterState, group: &GroupSpec) -> LossView {
+        LossView {
+            node: self.node.to_string(),
+            successor: self.successor.as_ref().map(ToString::to_string),
+            reason: self.risk.as_ref().map(|risk| risk.reason(&self.node)),
+            remedy: self.risk.as_ref().and_then(|risk| risk.remedy(state, group, &self.node)),
+            is_configured: self.risk.as_ref().is_some_and(Risk::is_due_to_config),
+        }
+    }
+}
+
+impl Forecast {
+    /// Returns each risk with the index of its group and its loss.
+    pub fn risks(&self) -> impl Iterator<Item = (usize, &NodeLoss, &Risk)> {
+        let losses =
+            self.groups.iter().enumerate().flat_map(|(index, losses)| losses.iter().map(move |loss| (index, loss)));
+        losses.filter_map(|(index, loss)| Some((index, loss, loss.risk.as_ref()?)))
+    }
+}
+
+/// Returns the groups of a node that could not be moved away because the other nodes have obstacles or failing tests, each with a
+/// description of the obstacle. Unlike the loss of a node, a planned move needs no fencing and does not reduce the
+/// number of voters.
+pub fn groups_stranded_without<'a>(
+    state: &'a ClusterState,
+    view: &LiveView,
+    node: &NodeName,
+) -> Vec<(&'a GroupSpec, String)> {
+    let mut view = view.clone();
+    view.alive.remove(node);
+    let predicted = destinations(&takeover::state_after_confirm_off(state, node), &view, |_, _| false);
+
+    let stranded = |(group, destination): (&'a GroupSpec, Destination)| {
+        let is_owner = state.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *node);
+        let successor = destination.node.as_ref().filter(|_| is_owner);
+        if let Some(risk @ Risk::Unready { .. }) = successor.and_then(|other| readiness_risk(state, group, other)) {
+            return Some((group, risk.reason(node)));
+        }
+        match destination.blocker.filter(|_| is_owner && !group.is_instance() && destination.members == 0)? {
+            DestinationBlocker::Obstacle(other, text) => Some((group, format!("{other} {text}"))),
+            _ => None,
+        }
+    };
+    state.model.groups.iter().zip(predicted).filter_map(stranded).collect()
+}
+
+impl ForecastInputs<'_> {
+    /// Computes the forecast for the groups that have a node. It costs one placement for each node that runs anything.
+    pub fn forecast(&self) -> Forecast {
+        let state = self.cluster_state;
+        let mut groups = vec![Vec::new(); state.model.groups.len()];
+        for node in state.node_order.iter().filter(|node| state.is_admitted(node) && self.view.alive.contains(*node)) {
+            for (index, loss) in self.group_losses(node) {
+                let is_owner = self.owner(&state.model.groups[index]) == Some(node);
+                let position = if is_owner { 0 } else { groups[index].len() };
+                groups[index].insert(position, loss);
+            }
+        }
+        Forecast { groups }
+    }
+
+    fn owner(&self, group: &GroupSpec) -> Option<&NodeName> {
+        self.cluster_state.assignments.get(&group.id).map(|assignment| &assignment.node)
+    }
+
+    /// Returns the groups that the loss of a node would affect, by their indices.
+    fn group_losses(&self, lost: &NodeName) -> Vec<(usize, NodeLoss)> {
+        let groups = &self.cluster_state.model.groups;
+        let running = || groups.iter().enumerate().filter(|(_, group)| self.owner(group).is_some());
+        let loss = |successor: Option<NodeName>, risk: Option<Risk>| NodeLoss { node: lost.clone(), successor, risk };
+
+        let (after, blocking_risk) = match self.predict_takeover(lost) {
+            TakeoverOutcome::Halts(risk) => {
+                return running().map(|(index, _)| (index, loss(None, Some(risk.clone())))).collect();
+            }
+            TakeoverOutcome::Continues { after, blocking_risk } => (after, blocking_risk),
+        };
+        if running().all(|(_, group)| self.owner(group) != Some(lost)) {
+            return Vec::new();
+        }
+
+        let mut view = self.view.clone();
+        view.alive.remove(lost);
+        let is_held = |group: &GroupSpec, node: &NodeName| match &after {
+            Some(after) => self.owner(group) == Some(lost) && after.check_no_second_owner(group, node).is_err(),
+            None => true,
+        };
+        let predicted = destinations(&takeover::state_after_confirm_off(self.cluster_state, lost), &view, is_held);
+        let mut outcome =
+            LossOutcome { inputs: self, lost, destinations: &predicted, blocking_risk, confined_groups: None };
+
+        // A clone survives as long as one instance in the same role does.
+        let is_served = |(_, destination): &(&GroupSpec, &Destination)| destination.members > 0;
+        let served: BTreeSet<_> =
+            groups.iter().zip(&predicted).filter(is_served).filter_map(|(group, _)| group.clone_role()).collect();
+
+        let mut losses = Vec::new();
+        for (index, group) in running() {
+            let Destination { node, members, .. } = &predicted[index];
+            let is_whole = *members >= self.cluster_state.included_members(group).len();
+            let is_covered = *members == 0 && group.clone_role().is_some_and(|role| served.contains(&role));
+            if !is_covered && (node.as_ref() != self.owner(group) || !is_whole) {
+                losses.push((index, loss(node.clone(), outcome.risk(index, groups.len()))));
+            }
+        }
+        losses
+    }
+}
+
+/// The planner's result for the loss of one node.
+struct LossOutcome<'a> {
+    inputs: &'a ForecastInputs<'a>,
+    lost: &'a NodeName,
+    destinations: &'a [Destination],
+    /// Why resources of the lost node may not start elsewhere.
+    blocking_risk: Risk,
+    /// The groups that the configuration allows only on the lost node. They are computed on first use.
+    confined_groups: Option<BTreeSet<GroupId>>,
+}
+
+impl LossOutcome<'_> {
+    /// Returns the risk of the group with this index. `depth` bounds the chain of predecessors, because orders may form
+    /// a cycle.
+    fn risk(&mut self, index: usize, depth: usize) -> Option<Risk> {
+        let state = self.inputs.cluster_state;
+        let (group, Destination { node, members, blocker }) = (&state.model.groups[index], &self.destinations[index]);
+        let is_whole = *members >= state.included_members(group).len();
+        match blocker {
+            Some(DestinationBlocker::Held) => return Some(self.blocking_risk.clone()),
+            Some(DestinationBlocker::Unmanaged) => return Some(Risk::Unmanaged),
+            Some(DestinationBlocker::Predecessor(predecessor)) => {
+                let position = state.model.group_position(predecessor).filter(|_| depth > 0);
+                let assigned = position.filter(|index| self.inputs.owner(&state.model.groups[*index]).is_some());
+                if let Some(risk) = assigned.and_then(|index| self.risk(index, depth - 1)) {
+                    return Some(risk);
+                }
+            }
+            None if is_whole => {
+                return node
+                    .as_ref()
+                    .and_then(|node| self.ping_risk(node).or_else(|| readiness_risk(state, group, node)));
+            }
+            _ => {}
+        }
+
+        let confined = self.confined_groups.get_or_insert_with(|| self.inputs.groups_confined_to(self.lost));
+        Some(match blocker {
+            _ if !is_whole && confined.contains(&group.id) => Risk::Confined,
+            Some(DestinationBlocker::Unscored(_) | DestinationBlocker::Constraints)
+                if self.awaits_primary_election() =>
+            {
+                Risk::AgentElects
+            }
+            Some(DestinationBlocker::Unscored(node)) => Risk::Unscored { node: node.clone() },
+            Some(DestinationBlocker::Obstacle(node, text)) => {
+                Risk::StandbyObstacle { node: node.clone(), text: render_condition(text).into() }
+            }
+            _ => Risk::Constraints,
+        })
+    }
+
+    /// Returns a risk if the successor reaches fewer ping nodes than the lost node, because clients may not reach it either.
+    fn ping_risk(&self, successor: &NodeName) -> Option<Risk> {
+        let pings = |node: &NodeName| self.inputs.cluster_state.nodes.get(node).map_or((0, 0), |info| info.ping_counts);
+        let (reached, total) = pings(successor);
+        (total > 0 && reached < pings(self.lost).0).then(|| Risk::FewPings { node: successor.clone(), reached, total })
+    }
+
+    /// Returns true if MariaDB would have no primary yet. Its agent scores the replicas only after the primary has gone.
+    fn awaits_primary_election(&self) -> bool {
+        let mut groups = self.inputs.cluster_state.model.groups.iter().zip(self.destinations);
+        groups.any(|(group, destination)| {
+            matches!(destination.blocker, Some(DestinationBlocker::Unscored(_)))
+                && group.resources[0].agent == "ocf:heartbeat:mariadb"
+        })
+    }
+}

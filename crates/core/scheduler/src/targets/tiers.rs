@@ -1,0 +1,229 @@
+//! Applies the eligibility rule to resources.crm.
+//!
+//! Resources and promoted roles that must run together are restricted to their best tier, in which the scores decide. If that
+//! would stop anything that could otherwise run, the next tier is opened.
+
+use super::Targets;
+use super::facts::{PlacementContext, PlacementExceptions};
+use super::restriction::{TierRestriction, TierSubject};
+use crate::eligible::{Eligibility, NodeTier, may_tiers_differ};
+use crate::score::UnitPlacement;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec;
+use alloc::vec::Vec;
+use hearth_model::{Constraint, Name, Role, Score};
+use hearth_types::{GroupSpec, NodeName};
+
+/// Returns the top-level resources that run fewer members or roles in the placement `after` than in `before`.
+pub(super) fn units_running_less(before: &[UnitPlacement], after: &[UnitPlacement]) -> impl Iterator<Item = usize> {
+    (0..after.len()).filter(|unit| after[*unit].running_count() < before[*unit].running_count())
+}
+
+/// A partition of the numbers below some bound (union-find).
+struct UnionFind(Vec<usize>);
+
+impl UnionFind {
+    fn new(count: usize) -> UnionFind {
+        UnionFind((0..count).collect())
+    }
+
+    fn find(&mut self, mut index: usize) -> usize {
+        while self.0[index] != index {
+            self.0[index] = self.0[self.0[index]];
+            index = self.0[index];
+        }
+        index
+    }
+
+    fn join(&mut self, a: usize, b: usize) {
+        let (a, b) = (self.find(a), self.find(b));
+        self.0[a] = b;
+    }
+}
+
+impl PlacementContext<'_> {
+    /// Returns the placement in the best tiers under which everything in `unrestricted` still runs, and adds its
+    /// restrictions to `exceptions`.
+    pub(super) fn place_by_tiers(
+        &self,
+        exceptions: &mut PlacementExceptions,
+        unrestricted: Vec<UnitPlacement>,
+    ) -> Vec<UnitPlacement> {
+        exceptions.restrictions = self.tier_restrictions();
+        let mut related = None;
+        loop {
+            let restrictions = &exceptions.restrictions;
+            let violated: Vec<usize> =
+                (0..restrictions.len()).filter(|index| restrictions[*index].is_violated_by(&unrestricted)).collect();
+            let Some(last) = violated.last() else { return unrestricted };
+            let placements = self.build_engine(exceptions).place();
+
+            // Blame the restrictions of the resources that now run less, and first those of the predecessors. If they have none,
+            // blame that of a resource to which a constraint ties them. Otherwise the cause is a node's capacity, and the last
+            // violated restriction is blamed.
+            let mut reduced: BTreeSet<usize> = units_running_less(&unrestricted, &placements).collect();
+            if !violated.iter().any(|index| restrictions[*index].lowest_tier.is_requested()) {
+                reduced.extend(&self.stranded_units(&placements) - &self.stranded_units(&unrestricted));
+            }
+            let own_restriction = |unit: &usize| {
+                violated.iter().find(|index| restrictions[**index].subjects.iter().any(|subject| subject.unit == *unit))
+            };
+            let roots = self.without_dependents(&reduced);
+            let blamed = if roots.iter().any(|unit| own_restriction(unit).is_some()) { &roots } else { &reduced };
+            let mut too_strict: BTreeSet<usize> = blamed.iter().filter_map(own_restriction).copied().collect();
+            if too_strict.is_empty() {
+                for unit in reduced {
+                    let related = related.get_or_insert_with(|| self.related_units());
+                    let is_tied =
+                        |index: &&usize| related.find(restrictions[**index].subjects[0].unit) == related.find(unit);
+                    too_strict.insert(*violated.iter().rfind(is_tied).unwrap_or(last));
+                }
+            }
+
+            if too_strict.is_empty() {
+                return placements;
+            }
+            for index in too_strict.into_iter().rev() {
+                if !exceptions.restrictions[index].open_next_tier() {
+                    exceptions.restrictions.remove(index);
+                }
+            }
+        }
+    }
+
+    /// Returns the unmanaged resources whose mandatory colocations a placement breaks. They would have to stop if they were managed.
+    fn stranded_units(&self, placements: &[UnitPlacement]) -> BTreeSet<usize> {
+        let (indices, mut stranded) = (self.unit_indices(), BTreeSet::new());
+        let nodes_of = |name: &Name, role: Option<Role>| {
+            let unit = *indices.get(name.text.as_str())?;
+            let is_promoted = role == Some(Role::Promoted) && self.model.units[unit].clone.is_some();
+            Some((unit, if is_promoted { &placements[unit].promoted } else { &placements[unit].nodes }))
+        };
+        for constraint in &self.model.constraints {
+            let Constraint::Colocation(colocation) = constraint else { continue };
+            colocation.for_each_pair(|pair| {
+                let ends = nodes_of(pair.dependent, pair.dependent_role).zip(nodes_of(pair.primary, pair.primary_role));
+                let Some(((dependent, nodes), (_, primaries))) = ends else { return };
+                let is_broken = |node: &usize| {
+                    colocation.score == if primaries.contains(node) { Score::NEVER } else { Score::MUST }
+                };
+                if nodes.iter().any(is_broken) && self.is_unmanaged(&self.model.units[dependent]) {
+                    stranded.insert(dependent);
+                }
+            });
+        }
+        stranded
+    }
+
+    /// Returns those of the top-level resources `units` that have no mandatory predecessor among them.
+    fn without_dependents(&self, units: &BTreeSet<usize>) -> BTreeSet<usize> {
+        let orders = self.model.ordered_pairs().into_iter().filter(|pair| pair.is_requirement());
+        units - &orders.filter(|pair| units.contains(&pair.first.unit)).map(|pair| pair.then.unit).collect()
+    }
+
+    /// Stores the tiers in the targets, so that the plan can explain them.
+    pub(super) fn add_tiers(&self, targets: &mut Targets) {
+        for TierRestriction { subjects, tiers, .. } in self.tier_restrictions() {
+            for id in
+                subjects.iter().flat_map(|subject| self.groups_of(&self.model.units[subject.unit], subject.is_promoted))
+            {
+                targets.entry(id).and_modify(|target| target.tiers.clone_from(&tiers));
+            }
+        }
+    }
+
+    /// Returns a restriction to the best node tier for each set of colocated resources whose nodes are not equally
+    /// suitable.
+    fn tier_restrictions(&self) -> Vec<TierRestriction> {
+        let (state, view) = (self.cluster_state, self.view);
+        if !may_tiers_differ(state, view, state.node_order.iter().filter(|node| state.is_admitted(node))) {
+            return Vec::new();
+        }
+
+        let obstacles = self.node_wide_obstacles();
+        let can_keep = |index: &usize| obstacles[*index].as_ref().is_none_or(|obstacle| obstacle.eviction.is_none());
+        let restrict = |subjects: Vec<TierSubject>| {
+            let occupied = subjects.iter().flat_map(|subject| {
+                let position = &self.positions[subject.unit];
+                if subject.is_promoted { &position.promoted } else { &position.nodes }
+            });
+            let owners: BTreeSet<usize> = occupied.copied().filter(can_keep).collect();
+            let owners: Vec<&NodeName> = owners.into_iter().map(|index| &state.node_order[index]).collect();
+            let ids = subjects
+                .iter()
+                .flat_map(|subject| self.groups_of(&self.model.units[subject.unit], subject.is_promoted));
+            let groups: Vec<&GroupSpec> = ids.filter_map(|id| state.model.group(&id)).collect();
+
+            let eligibility = Eligibility::new(state, view, &groups, &owners);
+            let tier = |(node, obstacle): (&NodeName, &Option<_>)| match owners.contains(&node) {
+                false if obstacle.is_some() => None,
+                is_owner if self.is_clone_instances(subjects[0]) => Some(NodeTier::for_instance(view, node, is_owner)),
+                _ => Some(eligibility.tier(node)),
+            };
+            let tiers: Vec<Option<NodeTier>> = state.node_order.iter().zip(&obstacles).map(tier).collect();
+            let lowest_tier = tiers.iter().flatten().copied().max()?;
+            let has_effect = lowest_tier.is_requested() || tiers.iter().flatten().any(|tier| *tier < lowest_tier);
+            has_effect.then_some(TierRestriction { subjects, tiers, lowest_tier })
+        };
+        self.colocated_subjects().into_iter().filter_map(restrict).collect()
+    }
+
+    /// Returns true for the instances of a clone. They are not tied to one node, so they are evaluated separately.
+    fn is_clone_instances(&self, subject: TierSubject) -> bool {
+        !subject.is_promoted && self.model.units[subject.unit].clone.is_some()
+    }
+
+    fn unit_indices(&self) -> BTreeMap<&str, usize> {
+        let units = self.model.units.iter().enumerate();
+        units.flat_map(|(index, unit)| unit.names().map(move |name| (name.text.as_str(), index))).collect()
+    }
+
+    /// Returns all top-level resources and promoted roles, grouped by mandatory colocation, in the order of the file.
+    fn colocated_subjects(&self) -> Vec<Vec<TierSubject>> {
+        let (units, indices) = (&self.model.units, self.unit_indices());
+        let is_promotable = |unit: usize| {
+            units[unit].clone.is_some() && units[unit].meta(&self.model.defaults).promotable == Some(true)
+        };
+        let subject = |name: &Name, role: Option<Role>| {
+            let unit = *indices.get(name.text.as_str())?;
+            let subject = TierSubject { unit, is_promoted: role == Some(Role::Promoted) && is_promotable(unit) };
+            // Resources that follow one of several instances or primaries need not share a node.
+            let has_several_roles = subject.is_promoted && self.promoted_roles(&units[unit]).len() > 1;
+            (!self.is_clone_instances(subject) && !has_several_roles).then_some(subject)
+        };
+
+        let mut partition = UnionFind::new(2 * units.len());
+        for constraint in &self.model.constraints {
+            let Constraint::Colocation(colocation) = constraint else { continue };
+            colocation.for_each_pair(|pair| {
+                let ends = subject(pair.dependent, pair.dependent_role).zip(subject(pair.primary, pair.primary_role));
+                if let Some((dependent, primary)) = ends.filter(|_| colocation.score == Score::MUST) {
+                    partition.join(dependent.index(), primary.index());
+                }
+            });
+        }
+
+        let (mut sets, mut numbers) = (Vec::<Vec<TierSubject>>::new(), vec![None; 2 * units.len()]);
+        for unit in (0..units.len()).filter(|unit| !units[*unit].is_fence_device()) {
+            for is_promoted in [false, true].into_iter().filter(|is_promoted| !is_promoted || is_promotable(unit)) {
+                let subject = TierSubject { unit, is_promoted };
+                let number = *numbers[partition.find(subject.index())].get_or_insert(sets.len());
+                sets.resize(sets.len().max(number + 1), Vec::new());
+                sets[number].push(subject);
+            }
+        }
+        sets
+    }
+
+    /// Partitions the top-level resources into sets that colocations and orders connect.
+    fn related_units(&self) -> UnionFind {
+        let (mut partition, indices) = (UnionFind::new(self.model.units.len()), self.unit_indices());
+        for constraint in
+            self.model.constraints.iter().filter(|constraint| !matches!(constraint, Constraint::Location(_)))
+        {
+            let named = constraint.resources().into_iter().filter_map(|name| indices.get(name.text.as_str()));
+            named.copied().collect::<Vec<_>>().windows(2).for_each(|pair| partition.join(pair[0], pair[1]));
+        }
+        partition
+    }
+}

@@ -1,9 +1,0 @@
-//! The integration tests of `hearth-membership`.
-
-mod samples;
-#[path = "../../../../tests/cargo/tables/table.rs"]
-mod table;
-
-mod liveness;
-mod peers;
-mod tables;

@@ -1,0 +1,488 @@
+//! `hearth drill`: measures on the real cluster how long a planned move, a lost cable and a killed daemon interrupt
+//! clients, and tests the fence devices.
+
+mod cable;
+mod client;
+mod fence;
+mod interrupt;
+mod readiness;
+mod window;
+
+use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
+use crate::error::{CliError, Exit};
+use crate::output::write_stdout;
+use crate::status::fetch_status;
+use anyhow::{anyhow, bail};
+use cable::CableDrill;
+use clap::Args;
+use client::ProbeClient;
+use fence::IdleNode;
+use hearth_api::{GroupSelector, GroupView, Health, Reply, Request, Status};
+use hearth_display::clock::format_duration_ms;
+use hearth_display::status::find_groups;
+use hearth_display::{OutputStyle, Page, Tone, sanitize};
+use interrupt::InterruptFlag;
+use serde_json::{Value, json};
+use std::io::{BufRead, Write};
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+use window::TimeWindow;
+
+pub(crate) use cable::{WithdrawOptions, disconnect_interface};
+
+/// The time limit for a command. A move may take as long as the slowest service needs to stop.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
+/// The time limit for the cluster to return to its state before a step.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Args)]
+pub(crate) struct DrillOptions {
+    /// Group to move away and back, or a part of its name; it must have a virtual IP
+    #[arg(required_unless_present = "dry_run")]
+    pub(crate) group: Option<String>,
+    /// Move nothing, but test now whether the backup nodes could start the groups
+    #[arg(long, conflicts_with_all = ["port", "kill", "cable", "fence", "allowed", "window", "keep"])]
+    pub(crate) dry_run: bool,
+    /// TCP port of the service to probe. If nothing listens there, the drill measures the downtime of the virtual
+    /// IP, not of the service
+    #[arg(long, default_value_t = 694)]
+    pub(crate) port: u16,
+    /// Also kill hearthd on this node, which should not interrupt the service
+    #[arg(long)]
+    pub(crate) kill: bool,
+    /// Also disconnect this interface on the group's node for --seconds. Start the drill from another node
+    /// that has ssh access to the group's node
+    #[arg(long, value_name = "INTERFACE")]
+    pub(crate) cable: Option<String>,
+    /// How long the interface stays disconnected; must be longer than deadtime and deadping
+    #[arg(long, value_name = "SECONDS", default_value_t = 8, requires = "cable", value_parser = clap::value_parser!(u64).range(1..=60))]
+    pub(crate) seconds: u64,
+    /// Also fence NODE, which must not be running any groups, and wait until it has rebooted
+    #[arg(long, value_name = "NODE", requires = "window")]
+    pub(crate) fence: Option<String>,
+    /// Longest acceptable interruption in any step, in milliseconds
+    #[arg(long, value_name = "MS", default_value_t = 5000)]
+    pub(crate) allowed: u64,
+    /// Time of day when clients may be interrupted. When it ends, the drill skips the remaining steps and moves
+    /// the group back
+    #[arg(long, value_name = "HH:MM-HH:MM", value_parser = TimeWindow::parse)]
+    pub(crate) window: Option<TimeWindow>,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// Print the results as JSON
+    #[arg(long, short)]
+    pub(crate) json: bool,
+    /// Where to save the results, for comparison with the next drill
+    #[arg(long, value_name = "FILE", default_value = "/var/lib/hearth/drills.jsonl")]
+    pub(crate) keep: PathBuf,
+}
+
+/// The result of one step of a drill.
+#[derive(Debug)]
+struct StepOutcome {
+    /// The stable identifier of the step in JSON.
+    step: &'static str,
+    text: String,
+    /// The longest time for which clients waited, or `None` if the step cannot affect clients.
+    waited_ms: Option<u64>,
+    /// The reason why the step failed, if it did.
+    failure_reason: Option<String>,
+    /// An additional observation that is printed with the result of the step.
+    note: Option<String>,
+    /// Further measurements in milliseconds, each with the name of its member in JSON.
+    measurements: Vec<(&'static str, u64)>,
+}
+
+/// Checks the preconditions, asks for confirmation, runs the steps, restores the placement, and reports the results.
+pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+    let status = fetch_status(socket, RESPONSE_TIMEOUT)?;
+    let group = options.group.as_ref().map(|name| find_group(&status, name));
+    let group = match group {
+        Some(group) if !options.dry_run => group,
+        group => return readiness::run(socket, &status, group.transpose()?, options.json, style),
+    };
+    if status.health != Health::Ok {
+        let text = format!("cannot start a drill while the cluster is not healthy: {}", status.summary);
+        return Err(CliError::new(Exit::Error, text)
+            .help("fix the problem that `hearth status` reports, then repeat the drill"));
+    }
+    if let Some(window) = options.window.filter(|window| !window.is_open()) {
+        return Err(CliError::new(Exit::Error, format!("cannot start a drill outside its time window, {window}")));
+    }
+
+    let group = group?;
+    let address = virtual_ip_of(group)?;
+    if options.kill && !is_managed_by_systemd() {
+        return Err(CliError::new(
+            Exit::Error,
+            "systemd does not manage hearthd on this node, so nothing would restart it",
+        )
+        .help("omit --kill to only move the group"));
+    }
+
+    let cable = options
+        .cable
+        .as_ref()
+        .map(|name| CableDrill::prepare(group, &status.local, name, options.seconds))
+        .transpose()?;
+    let standby = options.fence.as_ref().map(|name| IdleNode::find(&status, name)).transpose()?;
+    let descriptions = (cable.as_ref().map(CableDrill::describe_step), standby.as_ref().map(IdleNode::describe_step));
+    let plan = describe_plan(&status, group, options, descriptions);
+    confirm_drill(&plan, options)?;
+
+    let interrupt = InterruptFlag::catch_signals().map_err(|error| {
+        CliError::new(Exit::Error, format!("cannot start the drill: cannot install a signal handler: {error}"))
+    })?;
+    let client = ProbeClient::start(address, options.port);
+    let drill = Drill { socket, options, group, local_node: &status.local, client, interrupt };
+    drill.wait_for_first_response(address)?;
+    drill.announce_drill(plan).map_err(|error| {
+        CliError::new(Exit::Error, format!("cannot start the drill, because it could not be announced: {error:#}"))
+    })?;
+
+    let mut outcomes = drill.move_away_and_back();
+    if let Some(cable) = cable.filter(|_| !drill.interrupt.is_requested()) {
+        outcomes.extend(drill.disconnect_cable(&cable));
+    }
+    if options.kill && !drill.interrupt.is_requested() {
+        outcomes.push(drill.kill_daemon());
+    }
+    if !drill.interrupt.is_requested() {
+        outcomes.extend(drill.test_fence_devices(&status));
+    }
+    if let Some(standby) = standby.filter(|_| !drill.interrupt.is_requested()) {
+        let all_passed = outcomes.iter().all(|outcome| outcome.failure_reason.is_none());
+        outcomes.push(drill.fence_idle_node(&standby, all_passed));
+    }
+
+    let previous_steps = read_previous_steps(&options.keep, &group.id, options.port);
+    let mut record = results_json(&status, group, &outcomes);
+    record["port"] = json!(options.port);
+    record["served"] = json!(drill.client.has_reached_service());
+    let save_result = append_results(&options.keep, &record);
+
+    let passed = outcomes.iter().all(|outcome| outcome.failure_reason.is_none());
+    let verdict = if passed { "all steps passed" } else { "not all steps passed" };
+    // Ignore errors: if the daemon no longer responds, a step has already failed.
+    let _ = drill.announce_drill(format!("finished, {verdict}."));
+
+    if options.json {
+        write_stdout(&format!("{record:#}\n"))?;
+    } else {
+        let mut text = render_results(&outcomes, &previous_steps, save_result, &status.local, style);
+        if !drill.client.has_reached_service() {
+            text += &format!(
+                "Port {} is closed, so only the virtual IP was measured. Use --port to name the port of the service.\n",
+                options.port
+            );
+        }
+        write_stdout(&text)?;
+    }
+
+    if drill.interrupt.is_requested() {
+        let on_node = drill.current_owner().map(|node| format!(" on {node}")).unwrap_or_default();
+        return Err(CliError::new(Exit::Negative, format!("interrupted: {} is{on_node}", sanitize(&group.id))));
+    }
+    Ok(if passed { Exit::Success } else { Exit::Negative })
+}
+
+struct Drill<'a> {
+    socket: &'a Path,
+    options: &'a DrillOptions,
+    group: &'a GroupView,
+    local_node: &'a str,
+    client: ProbeClient,
+    interrupt: InterruptFlag,
+}
+
+impl Drill<'_> {
+    /// Waits until the client gets a response. Without one, nothing could be measured.
+    fn wait_for_first_response(&self, address: IpAddr) -> Result<(), CliError> {
+        let started = Instant::now();
+        while !self.client.has_response_since(started) {
+            if self.interrupt.is_requested() {
+                return Err(CliError::new(Exit::Negative, "interrupted: nothing was moved"));
+            }
+            if started.elapsed() > RESPONSE_TIMEOUT {
+                let text = format!("{address} does not respond to this node on port {}", self.options.port);
+                return Err(
+                    CliError::new(Exit::Error, text).help("choose a port that no firewall blocks, such as --port 80")
+                );
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(())
+    }
+
+    fn announce_drill(&self, text: String) -> anyhow::Result<()> {
+        self.send_command(&Request::Drill { text })
+    }
+
+    /// Moves the group away from its node, and then back.
+    fn move_away_and_back(&self) -> Vec<StepOutcome> {
+        let selector = || GroupSelector::Groups(vec![self.group.id.clone()]);
+        let is_local = self.group.node.as_deref() == Some(self.local_node);
+        let away = match is_local {
+            true => Request::Standby { which: selector(), wait: true },
+            false => Request::Takeover { which: selector(), wait: true },
+        };
+        let away = Request::AsDrill { order: Box::new(away) };
+        self.move_back_after(self.run_step("move", "moved to another node", || self.send_command(&away)), "moved back")
+    }
+
+    /// Moves the group back if a step has moved it away. Returns the outcome of that step, followed by that of the move
+    /// back.
+    fn move_back_after(&self, outcome: StepOutcome, text: &str) -> Vec<StepOutcome> {
+        // Move the group back only if it has moved. Name the original node explicitly, because a cluster of more than
+        // two nodes could choose another one.
+        let has_moved = self.current_owner() != self.group.node;
+        let to = self.group.node.clone();
+        let back = Request::Move { name: Some(self.group.id.clone()), from: None, to, wait: true };
+        // The daemon cancels a drill's move request once the group is back. If an operator had moved the group before
+        // the drill, send an ordinary move instead, so that it stays in effect.
+        let back =
+            if self.group.requested_nodes.is_empty() { Request::AsDrill { order: Box::new(back) } } else { back };
+
+        if !has_moved {
+            // Cancels a move that is still waiting. If that fails, the step has already reported the reason.
+            let _ = self.send_command(&back);
+        }
+
+        let back = has_moved.then(|| self.run_step("back", text, || self.retry_move_back(&back)));
+        let mut outcomes: Vec<StepOutcome> = std::iter::once(outcome).chain(back).collect();
+        if let (Some(last), false) = (outcomes.last_mut(), self.current_owner() == self.group.node) {
+            last.failure_reason.get_or_insert(format!("{} did not return to its original node", self.group.id));
+        }
+        outcomes
+    }
+
+    /// Repeats the move until the original node accepts the group. A node that has recently reached fewer ping nodes
+    /// than its peers is refused for a while.
+    fn retry_move_back(&self, back: &Request) -> anyhow::Result<()> {
+        let started = Instant::now();
+        loop {
+            let result = self.send_command(back);
+            if result.is_ok() || started.elapsed() > SETTLE_TIMEOUT {
+                return result;
+            }
+            std::thread::sleep(Duration::from_millis(200));
+        }
+    }
+
+    fn kill_daemon(&self) -> StepOutcome {
+        let mut downtime = None;
+        let outcome = self.run_step("kill", "hearthd killed on this node", || {
+            self.require_open_window()?;
+            let output =
+                Command::new("systemctl").args(["kill", "--kill-who=main", "--signal=KILL", "hearthd"]).output();
+            match output {
+                Ok(output) if output.status.success() => {}
+                Ok(output) => bail!("{}", String::from_utf8_lossy(&output.stderr).trim()),
+                Err(error) => bail!("systemctl: {error}"),
+            }
+
+            let started = Instant::now();
+            loop {
+                let status = fetch_status(self.socket, RESPONSE_TIMEOUT);
+                // Remote clients are interrupted if the restart takes longer than the lease. The local client cannot
+                // see that, because the address still answers its own node.
+                downtime = downtime.or(status.is_ok().then(|| started.elapsed()));
+                if status.is_ok_and(|status| status.health == Health::Ok) {
+                    return Ok(());
+                }
+                if started.elapsed() > SETTLE_TIMEOUT {
+                    bail!("the cluster is still not healthy after {} s", SETTLE_TIMEOUT.as_secs());
+                }
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        });
+
+        let note = downtime.map(|downtime| format!("hearthd responded again after {} ms", downtime.as_millis()));
+        StepOutcome { note, ..outcome }
+    }
+
+    /// Tests the fence devices of the other nodes, without fencing any node.
+    fn test_fence_devices(&self, status: &Status) -> Vec<StepOutcome> {
+        let others = status.nodes.iter().filter(|node| !node.local && status.fencing.is_some());
+        let test = |node: &hearth_api::NodeView| {
+            let result = self.send_command(&Request::FenceTest { node: node.name.clone() });
+            StepOutcome {
+                step: "fence",
+                text: format!("fence devices of {}", node.name),
+                waited_ms: None,
+                failure_reason: result.err().map(|error| format!("{error:#}")),
+                note: None,
+                measurements: Vec::new(),
+            }
+        };
+        others.map(test).collect()
+    }
+
+    fn require_open_window(&self) -> anyhow::Result<()> {
+        let closed_window = self.options.window.filter(|window| !window.is_open());
+        closed_window.map_or(Ok(()), |window| Err(anyhow!("skipped: the time window {window} has ended")))
+    }
+
+    fn send_command(&self, request: &Request) -> anyhow::Result<()> {
+        match query(self.socket, request, COMMAND_TIMEOUT)? {
+            Reply::Done { .. } => Ok(()),
+            other => Err(reply_error(&other).into()),
+        }
+    }
+
+    fn current_owner(&self) -> Option<String> {
+        let status = fetch_status(self.socket, RESPONSE_TIMEOUT).ok()?;
+        status.groups.into_iter().find(|group| group.id == self.group.id)?.node
+    }
+
+    /// Runs `action` as a step, and measures the longest interruption that it causes.
+    fn run_step(&self, step: &'static str, text: &str, action: impl FnOnce() -> anyhow::Result<()>) -> StepOutcome {
+        let started = Instant::now();
+        let mut failure_reason = action().err().map(|error| format!("{error:#}"));
+        // The interruption lasts until the next response, so wait for that.
+        let finished = Instant::now();
+        while !self.client.has_response_since(finished) && finished.elapsed() < SETTLE_TIMEOUT {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+
+        let waited_ms = self.client.longest_gap(started).as_millis() as u64;
+        if waited_ms > self.options.allowed {
+            failure_reason.get_or_insert(format!("the limit is {} ms", self.options.allowed));
+        }
+        StepOutcome {
+            step,
+            text: text.to_owned(),
+            waited_ms: Some(waited_ms),
+            failure_reason,
+            note: None,
+            measurements: Vec::new(),
+        }
+    }
+}
+
+fn find_group<'a>(status: &'a Status, name: &str) -> Result<&'a GroupView, CliError> {
+    if let [group] = find_groups(status, name)[..] {
+        return Ok(group);
+    }
+    let names: Vec<_> = status.groups.iter().map(|group| group.id.as_str()).collect();
+    Err(CliError::new(Exit::Usage, format!("`{}` does not match exactly one group", sanitize(name)))
+        .help(format!("groups: {}", names.join(", "))))
+}
+
+/// Returns true if systemd manages hearthd, and so would restart it after it is killed.
+fn is_managed_by_systemd() -> bool {
+    let result = Command::new("systemctl").args(["is-active", "--quiet", "hearthd"]).status();
+    result.is_ok_and(|status| status.success())
+}
+
+/// Returns the first virtual IP of a group. Its resource id looks like `10.0.0.50/24/eth0`, and may be preceded by the
+/// name of a script.
+fn virtual_ip_of(group: &GroupView) -> Result<IpAddr, CliError> {
+    let address = |id: &String| id.rsplit("::").next()?.split('/').next()?.parse().ok();
+    group.resources.iter().find_map(address).ok_or_else(|| {
+        CliError::new(Exit::Error, format!("{} has no virtual IP to probe", group.id))
+            .help("choose a group that has one")
+    })
+}
+
+/// Describes what the drill will do. `cable` and `fence` are the descriptions of those optional steps.
+fn describe_plan(
+    status: &Status,
+    group: &GroupView,
+    options: &DrillOptions,
+    (cable, fence): (Option<String>, Option<String>),
+) -> String {
+    let node = group.node.as_deref().unwrap_or_default();
+    let kill = if options.kill { format!(" Then hearthd will be killed on {}.", status.local) } else { String::new() };
+    let (cable, fence) = (cable.unwrap_or_default(), fence.unwrap_or_default());
+    format!(
+        "{} will be moved away from {node} and back. Its clients will be interrupted twice, and open sessions will \
+         break.{cable}{kill}{fence}",
+        sanitize(&group.id)
+    )
+}
+
+fn confirm_drill(plan: &str, options: &DrillOptions) -> Result<(), CliError> {
+    if options.yes {
+        return Ok(());
+    }
+
+    write_stdout(&format!("{plan}\nType yes to begin: "))?;
+    let mut answer = String::new();
+    if std::io::stdin().lock().read_line(&mut answer).is_err() || answer.trim() != "yes" {
+        return Err(CliError::new(Exit::Negative, "not confirmed: nothing was moved").help("in a script, add --yes"));
+    }
+    Ok(())
+}
+
+fn results_json(status: &Status, group: &GroupView, outcomes: &[StepOutcome]) -> Value {
+    let step = |outcome: &StepOutcome| {
+        let StepOutcome { step, text, waited_ms, failure_reason, note, measurements } = outcome;
+        let mut step_json =
+            json!({"step": step, "text": text, "waited_ms": waited_ms, "trouble": failure_reason, "note": note});
+        measurements.iter().for_each(|(key, ms)| step_json[*key] = json!(ms));
+        step_json
+    };
+    let steps: Vec<Value> = outcomes.iter().map(step).collect();
+    json!({"schema": 1, "wall_ms": status.wall_ms, "cluster": status.cluster, "group": group.id, "seen_by": status.local, "steps": steps})
+}
+
+/// Returns the steps of all saved drills for this group and port, newest drill first.
+fn read_previous_steps(file: &Path, group: &str, port: u16) -> Vec<Value> {
+    let text = std::fs::read_to_string(file).unwrap_or_default();
+    let drills = text.lines().rev().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let drills = drills.filter(|drill| drill["group"] == group && drill["port"] == port);
+    drills.flat_map(|drill| drill["steps"].as_array().cloned().unwrap_or_default()).collect()
+}
+
+fn append_results(file: &Path, record: &Value) -> std::io::Result<()> {
+    let mut file = std::fs::File::options().create(true).append(true).open(file)?;
+    writeln!(file, "{record}")
+}
+
+fn render_results(
+    outcomes: &[StepOutcome],
+    previous_steps: &[Value],
+    save_result: std::io::Result<()>,
+    local_node: &str,
+    style: &OutputStyle,
+) -> String {
+    let mut page = Page::new(style);
+    for outcome in outcomes {
+        let (tone, verdict) = if outcome.failure_reason.is_none() { (Tone::Good, "ok") } else { (Tone::Bad, "NOT OK") };
+        page.push(&format!("  {:32} ", outcome.text)).push_styled(tone, verdict);
+
+        let is_same_step = |step: &&Value| step["step"] == outcome.step && step["text"] == outcome.text.as_str();
+        let previous_text = |key: &str| {
+            let ms = previous_steps.iter().find(is_same_step).and_then(|step| step[key].as_u64());
+            ms.map(|ms| format!(" (last time {})", format_duration_ms(ms))).unwrap_or_default()
+        };
+        if let Some(waited) = outcome.waited_ms {
+            page.push(&format!(", clients waited {}{}", format_duration_ms(waited), previous_text("waited_ms")));
+        }
+        for (key, ms) in &outcome.measurements {
+            page.push(&format!(
+                "; {} after {}{}",
+                key.trim_end_matches("_ms"),
+                format_duration_ms(*ms),
+                previous_text(key)
+            ));
+        }
+        if let Some(note) = &outcome.note {
+            page.push(&format!("; {note}"));
+        }
+        if let Some(reason) = &outcome.failure_reason {
+            page.push(&format!(": {reason}"));
+        }
+        page.end_line();
+    }
+
+    page.push_line(Tone::Dim, &format!("Measured from {local_node}, with a resolution of about 35 ms."));
+    if let Err(error) = save_result {
+        page.push_line(Tone::Warn, &format!("The results could not be saved: {error}"));
+    }
+    page.text().to_owned()
+}

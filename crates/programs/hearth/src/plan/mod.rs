@@ -1,0 +1,186 @@
+//! Computes the plan of a configuration change by a dry run from the daemon's live state, and renders it as text.
+
+mod failover;
+
+pub(crate) use failover::compare_failover;
+
+use crate::connection::{Connection, RESPONSE_TIMEOUT, query, reply_error};
+use crate::error::{CliError, Exit};
+use crate::output::format_section;
+use anyhow::anyhow;
+use hearth_api::{Reply, Request, TimelineEvent};
+use hearth_config::Config;
+use hearth_display::clock;
+use hearth_forecast::dry_run::{AgentCall, DryRunEvent, DryRunTrace, InitialState, dry_run};
+use hearth_runtime::files;
+use hearth_types::{OpAction, ResourceSpec};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+/// The maximum number of groups, and of resources in each group, whose timeline is queried.
+const MAX_TIMELINE_QUERIES: usize = 20;
+
+/// The planned actions, as lines of text.
+#[derive(Debug, Default)]
+pub(crate) struct ChangePlan {
+    pub(crate) steps: Vec<String>,
+    /// The groups that stop and start again, with the expected duration.
+    pub(crate) pauses: Vec<String>,
+    pub(crate) assumptions: Vec<String>,
+    /// The groups in which a resource starts.
+    pub(crate) started_groups: BTreeSet<String>,
+    /// A message for each running group that would be left without a node to run on.
+    stranded_groups: Vec<String>,
+}
+
+impl ChangePlan {
+    /// Returns the plan for loading `config`. `directory` holds the configuration files.
+    ///
+    /// # Errors
+    /// Fails if no daemon responds. A daemon that withholds its state is not an error: the plan then explains why it is
+    /// unknown.
+    pub(crate) fn compute(socket: &Path, directory: &Path, config: &Config) -> Result<ChangePlan, CliError> {
+        compute_plan(socket, directory, config)
+    }
+
+    /// Refuses a plan that leaves a running group without a node, unless it `is_forced`.
+    pub(crate) fn reject_stranded_groups(&self, is_forced: bool) -> Result<(), CliError> {
+        if is_forced || self.stranded_groups.is_empty() {
+            return Ok(());
+        }
+        Err(CliError::new(Exit::Configuration, self.stranded_groups.join("\n"))
+            .help("correct the constraints, or add --force"))
+    }
+
+    /// Returns the sections `plan`, `pause` and `assumes`.
+    pub(crate) fn text(&self) -> String {
+        format_section("plan", &self.steps)
+            + &format_section("pause", &self.pauses)
+            + &format_section("assumes", &self.assumptions)
+    }
+}
+
+fn compute_plan(socket: &Path, directory: &Path, config: &Config) -> Result<ChangePlan, CliError> {
+    let can_reload = |spec: &ResourceSpec, changed: &[String]| files::can_reload(directory, spec, changed);
+    let mut stranded_groups = Vec::new();
+    let trace = live_state(socket)?.and_then(|state| {
+        stranded_groups = hearth_forecast::groups_stranded_by(&state.cluster_state, &state.view, config);
+        dry_run(&state, &[DryRunEvent::Configure(config)], &can_reload)
+            .map_err(|reason| anyhow!("the cluster will refuse this change: {reason:#}"))
+    });
+
+    let trace = match trace {
+        Ok(trace) => trace,
+        Err(reason) => {
+            return Ok(ChangePlan {
+                steps: vec![format!("unknown, so resources may stop or move: {reason:#}")],
+                ..ChangePlan::default()
+            });
+        }
+    };
+
+    let step = |(call, number): (&AgentCall, usize)| {
+        format!("{number}. {} {} on {}", call.action(), call.resource(), call.node)
+    };
+    let mut steps: Vec<String> = trace.actions().zip(1..).map(step).collect();
+    if !trace.is_settled {
+        steps.push("and so on: the cluster does not settle with this configuration".to_owned());
+    } else if steps.is_empty() {
+        steps.push("nothing starts, stops or moves".to_owned());
+    }
+
+    let score = |name: &String| {
+        format!("the agent of {name} reports a promotion score; its real scores may promote another node")
+    };
+    let mut assumptions: Vec<String> = trace.assumed_scores.iter().map(score).collect();
+    if !config.model.graph.checks().is_empty() {
+        assumptions.push("the checks of needs:: and prefers:: keep their results, and new ones pass".to_owned());
+    }
+    if config.addressing.attribute_count() > 0 {
+        assumptions.push("changes to assigned::, probe:: and everybody take effect too, but are not listed".to_owned());
+    }
+    if trace.resumes_management {
+        assumptions.push(
+            "no parameter was changed while its resource was unmanaged; such a resource will restart now".to_owned(),
+        );
+    }
+
+    let starts = trace.actions().filter(|call| call.request.action == OpAction::Start);
+    let started: BTreeSet<_> = starts.map(|call| &call.request.resource.id).collect();
+    let groups = config.resources.resources().filter(|(_, spec)| started.contains(&spec.id));
+    let started_groups = groups.map(|(group, _)| group.id.to_string()).collect();
+    Ok(ChangePlan {
+        steps,
+        pauses: describe_pauses(socket, config, &trace)?,
+        assumptions,
+        started_groups,
+        stranded_groups,
+    })
+}
+
+/// Returns the daemon's state, or the reason why it is not available.
+fn live_state(socket: &Path) -> Result<anyhow::Result<InitialState>, CliError> {
+    const VERSIONS_DIFFER: &str = "the running hearthd and hearth are different versions; restart hearthd to see plans";
+    Ok(match query(socket, &Request::State, RESPONSE_TIMEOUT)? {
+        Reply::State { json } => serde_json::from_str(&json).map_err(|error| anyhow!("{VERSIONS_DIFFER} ({error})")),
+        // A daemon that does not know the request gives a parser error as its reason, and the explanation as its help.
+        Reply::Refused { reason, help, .. } => Err(anyhow!(help.unwrap_or(reason))),
+        other => return Err(reply_error(&other)),
+    })
+}
+
+/// Returns a line for each group or clone that stops and starts again, with the duration of its last stop and start.
+fn describe_pauses(socket: &Path, config: &Config, trace: &DryRunTrace) -> Result<Vec<String>, CliError> {
+    let ids = |action| {
+        trace.actions().filter(move |call| call.request.action == action).map(|call| &call.request.resource.id)
+    };
+    let stopped: BTreeSet<_> = ids(OpAction::Stop).collect();
+    let migrated: BTreeSet<_> = ids(OpAction::MigrateFrom).collect();
+    let restarted: BTreeSet<_> =
+        ids(OpAction::Start).filter(|id| stopped.contains(id) && !migrated.contains(id)).collect();
+
+    // The instances of a clone restart in parallel, so only one instance of each primitive is counted.
+    let mut paused: BTreeMap<&str, BTreeMap<(&str, bool), &str>> = BTreeMap::new();
+    for (group, spec) in config.resources.resources().filter(|(_, spec)| restarted.contains(&spec.id)) {
+        paused
+            .entry(config.names.get(&group.id).map_or(group.configured_name(), String::as_str))
+            .or_default()
+            .entry((spec.primitive(), spec.is_promoted_role()))
+            .or_insert(spec.id.as_str());
+    }
+
+    let line = |(unit, members): (&&str, &BTreeMap<_, &str>)| {
+        let mut duration = Duration::ZERO;
+        for member in members.values().take(MAX_TIMELINE_QUERIES) {
+            duration += last_restart_duration(&events_of(socket, member)?);
+        }
+        Ok(match duration {
+            Duration::ZERO => format!("{unit}, for one stop and start"),
+            _ => format!(
+                "{unit}, about {} (its last stop and start)",
+                clock::format_duration_ms(duration.as_millis() as u64)
+            ),
+        })
+    };
+    paused.iter().take(MAX_TIMELINE_QUERIES).map(line).collect()
+}
+
+fn events_of(socket: &Path, resource: &str) -> Result<Vec<TimelineEvent>, CliError> {
+    let request = Request::Timeline { last: Some(50), subject: Some(resource.to_owned()), follow: false };
+    match Connection::open(socket, &request)?.next_reply(Some(RESPONSE_TIMEOUT))? {
+        Some(Reply::Timeline { events, .. }) => Ok(events),
+        _ => Ok(Vec::new()),
+    }
+}
+
+/// Returns the combined duration of the last stop and the last start, as far as this node has recorded them.
+fn last_restart_duration(events: &[TimelineEvent]) -> Duration {
+    // An end event without a start event comes from another node, so its duration is unknown.
+    let between = |start_event: &str, end_event: &str| {
+        let mut pairs = events.windows(2).rev().filter(|pair| pair[0].name == start_event && pair[1].name == end_event);
+        pairs.next().map(|pair| Duration::from_millis(pair[1].wall_ms.saturating_sub(pair[0].wall_ms)))
+    };
+    let stop = between("resource-stopping", "resource-stopped").unwrap_or_default();
+    stop + between("resource-starting", "resource-started").unwrap_or_default()
+}

@@ -1,0 +1,112 @@
+//! `hearth status`: shows the state of the cluster.
+
+use crate::connection::{Connection, RESPONSE_TIMEOUT, next_status, query, reply_error};
+use crate::error::{CliError, Exit};
+use crate::output::write_stdout;
+use crate::remote::fleet;
+use clap::Args;
+use hearth_api::{Health, Reply, Request, Status};
+use hearth_display::OutputStyle;
+use hearth_display::status::directors::run_dir;
+use hearth_display::status::{StatusFilter, crm_mon_text, directors, status_text};
+use hearth_runtime::director::director_views;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct StatusOptions {
+    /// Print the status as JSON; with --watch, one line per change
+    #[arg(long, short)]
+    pub(crate) json: bool,
+    /// Show the status again whenever it changes
+    #[arg(long, short)]
+    pub(crate) watch: bool,
+    /// Show only problems
+    #[arg(long, short, conflicts_with = "json")]
+    pub(crate) failed: bool,
+    /// Exit with 0 if the cluster is healthy, 1 if it is degraded, 2 if a resource that should be running is not
+    #[arg(long, conflicts_with = "watch")]
+    pub(crate) exit_code: bool,
+    /// Query every cluster in the --clusters file using ssh, and show one line for each, least healthy first
+    #[arg(long, conflicts_with_all = ["watch", "failed"])]
+    pub(crate) all_clusters: bool,
+    /// File with the list of clusters [default: ~/.config/hearth/clusters, else /etc/ha.d/clusters]
+    #[arg(long, value_name = "FILE", requires = "all_clusters")]
+    pub(crate) clusters: Option<PathBuf>,
+    /// Prints the text in the layout of `crm_mon`.
+    #[arg(skip)]
+    pub(crate) is_crm_mon: bool,
+}
+
+/// Shows the status once, or again at each change.
+pub(crate) fn run(socket: &Path, options: &StatusOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+    if options.all_clusters {
+        return fleet::run(options.clusters.as_deref(), options.json, options.exit_code, style);
+    }
+    if options.watch {
+        return watch_status(socket, options, style);
+    }
+
+    let status = fetch_status(socket, RESPONSE_TIMEOUT)?;
+    write_stdout(&render_status(&status, options, style)?)?;
+    Ok(if options.exit_code { health_exit_code(&status) } else { Exit::Success })
+}
+
+/// Queries the status from the daemon, and adds the state of the directors on this node.
+pub(crate) fn fetch_status(socket: &Path, timeout: std::time::Duration) -> Result<Status, CliError> {
+    match query(socket, &Request::Status, timeout)? {
+        Reply::Status { mut status } => {
+            directors::add_to_status(&mut status, director_views(run_dir(socket)));
+            Ok(*status)
+        }
+        other => Err(reply_error(&other)),
+    }
+}
+
+fn watch_status(socket: &Path, options: &StatusOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+    let mut connection = Connection::open(socket, &Request::Watch)?;
+    let is_interactive = style.is_terminal && !options.json;
+    let mut is_first = true;
+    loop {
+        let (mut status, is_new) = next_status(&mut connection, is_interactive)?;
+        if !is_new && !is_interactive {
+            continue;
+        }
+
+        directors::add_to_status(&mut status, director_views(run_dir(socket)));
+        let text = render_status(&status, options, style)?;
+
+        // A terminal is redrawn in place. A file or pipe receives one status after another.
+        let prefix = match (is_interactive, is_first || options.json) {
+            (true, _) => "\x1b[H\x1b[2J\x1b[3J",
+            (false, true) => "",
+            (false, false) => "\n",
+        };
+        if !write_stdout(&format!("{prefix}{text}"))? {
+            return Ok(Exit::Success);
+        }
+        is_first = false;
+    }
+}
+
+fn render_status(status: &Status, options: &StatusOptions, style: &OutputStyle) -> Result<String, CliError> {
+    let part = if options.failed { StatusFilter::Failed } else { StatusFilter::All };
+    if options.is_crm_mon && !options.json {
+        return Ok(crm_mon_text(status, style));
+    }
+    if !options.json {
+        return Ok(status_text(status, part, style));
+    }
+
+    let text = if options.watch { serde_json::to_string(status) } else { serde_json::to_string_pretty(status) };
+    text.map(|text| text + "\n")
+        .map_err(|error| CliError::new(Exit::Error, format!("cannot encode the output as JSON: {error}")))
+}
+
+fn health_exit_code(status: &Status) -> Exit {
+    match status.health {
+        Health::Ok => Exit::Success,
+        Health::Degraded => Exit::Negative,
+        // A health value that this version does not know must not count as healthy.
+        _ => Exit::Error,
+    }
+}

@@ -1,7 +1,0 @@
-//! Serves operators: the control socket, reloads, and the distribution of configuration files.
-
-pub(crate) mod control;
-pub(crate) mod deploy;
-pub(crate) mod reload;
-pub(crate) mod transaction;
-pub(crate) mod versions;

@@ -1,0 +1,88 @@
+//! Builds the sentence about the latest failover for the summary of the status.
+
+use super::{Availability, DAY_MS, Outage};
+use hearth_api::{FailoverView, GroupView, Health, RunState, Status};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+/// Failovers with the same cause that ended within this many milliseconds are reported as one.
+const SAME_INCIDENT_MS: u64 = 600_000;
+
+/// The latest failover of one group.
+struct Failover<'a> {
+    group: &'a GroupView,
+    nodes: &'a FailoverView,
+    cause: &'a str,
+    /// The time at which the group was running again, in milliseconds since 1970.
+    at_ms: u64,
+}
+
+impl<'a> Failover<'a> {
+    fn from_outage(group: &'a GroupView, outage: &'a Outage) -> Option<Failover<'a>> {
+        Some(Failover { group, nodes: outage.failover.as_ref()?, cause: &outage.cause, at_ms: outage.to_ms? })
+    }
+
+    /// Returns true if the group is running on the node that took it over.
+    fn is_in_effect(&self) -> bool {
+        self.group.state == RunState::Started && self.group.node.as_ref() == Some(&self.nodes.to)
+    }
+
+    /// Returns true if the status should mention the failover: for a day, and for as long as the failed node stays
+    /// offline. If the group has since left the node that took it over, the failover is omitted during an outage, where
+    /// it would only distract.
+    fn is_worth_reporting(&self, status: &Status) -> bool {
+        let is_recent = status.wall_ms.saturating_sub(self.at_ms) < DAY_MS;
+        let is_offline =
+            || status.nodes.iter().any(|node| node.name == self.nodes.from && !node.online && !node.shut_down);
+        match self.is_in_effect() {
+            true => is_recent || is_offline(),
+            false => is_recent && !status.groups.iter().any(GroupView::is_down),
+        }
+    }
+}
+
+impl Availability {
+    /// Returns the sentence about the latest failover, if it is worth reporting. `zone` is called only in that case.
+    pub(super) fn describe_failover(&self, status: &Status, zone: impl FnOnce() -> TimeZone) -> Option<String> {
+        let failovers = status.groups.iter().filter_map(|group| {
+            self.groups.get(&group.id)?.outages.iter().rev().find_map(|outage| Failover::from_outage(group, outage))
+        });
+        let failovers: Vec<Failover<'_>> = failovers.collect();
+
+        let latest = failovers
+            .iter()
+            .max_by_key(|failover| failover.at_ms)
+            .filter(|failover| failover.is_worth_reporting(status))?;
+        let is_same_incident = |failover: &&Failover<'_>| {
+            failover.cause == latest.cause && latest.at_ms - failover.at_ms < SAME_INCIDENT_MS
+        };
+        let incident: Vec<&Failover<'_>> = failovers.iter().filter(is_same_incident).collect();
+
+        let FailoverView { from, to } = latest.nodes;
+        let to =
+            if incident.iter().all(|failover| failover.nodes.to == *to) { format!(" to {to}") } else { String::new() };
+        let subject = match (incident.len(), latest.is_in_effect()) {
+            (_, false) => "The last failover was".to_owned(),
+            (1, true) if status.groups.len() == 1 => "Failed over".to_owned(),
+            (1, true) => format!("{} failed over", latest.group.label()),
+            (count, true) => format!("{count} groups failed over"),
+        };
+
+        let when = format_time(latest.at_ms, status.wall_ms, &zone())?;
+        // The agent's reason can be long, so it is left out here if the fault is over, or if another sentence quotes it.
+        let is_quoted = |reason: &str| status.summary.contains(reason);
+        let cause = latest
+            .cause
+            .split_once(" (")
+            .filter(|(_, reason)| status.health == Health::Ok || is_quoted(reason))
+            .map_or(latest.cause, |(cause, _)| cause);
+        Some(format!("{subject} from {from}{to} {when} because {cause}."))
+    }
+}
+
+/// Returns `at 17:43 CET`, with the date if that is not today. The zone is named because the reader may be in another one.
+fn format_time(at_ms: u64, now_ms: u64, zone: &TimeZone) -> Option<String> {
+    let zoned = |ms: u64| Some(Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok()?.to_zoned(zone.clone()));
+    let (at, now) = (zoned(at_ms)?, zoned(now_ms)?);
+    Some(at.strftime(if at.date() == now.date() { "at %H:%M %Z" } else { "on %b %-d at %H:%M %Z" }).to_string())
+}

@@ -1,0 +1,513 @@
+//! Tracks the availability of each group: its outages and their causes, preserved across restarts.
+//!
+//! Every node records what it observes of the whole cluster, so that no figure is lost with a node. A node observes
+//! nothing while it is off. If a group is running when the node returns, the group counts as having been available in
+//! the meantime. Otherwise it counts as down since the node's last observation, as after a power cut of the whole
+//! cluster. The other nodes report the outages that they saw in the meantime, also to a node that was only frozen.
+
+mod failover;
+mod shared;
+
+use super::ControlClients;
+use super::conditions::ConditionTracker;
+use crate::messages::LoopSender;
+use crate::os::clock;
+use crate::persistence::vault;
+use crate::resources::readiness::ReadinessTester;
+use hearth_api::{
+    AvailabilityView, FailoverView, GroupHealth, GroupView, Incident, IncidentKind, OutageView, Reply, Request,
+    RunState, Status,
+};
+use hearth_controller::Input;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::PoisonError;
+use std::time::Duration;
+
+const FILE_NAME: &str = "served";
+/// The interval at which the file is saved without a change, to record that the groups are still being observed.
+const SAVE_INTERVAL: Duration = Duration::from_secs(60);
+/// The minimum time between two evaluations, so that the move of hundreds of groups does not cause one for every event.
+const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(50);
+/// The minimum time between two evaluations for each group, because the cost of a status grows with their number.
+const UPDATE_INTERVAL_PER_GROUP: Duration = Duration::from_millis(1);
+/// The interval between two evaluations while an alert is pending or a group is unreachable. Polling is needed, because
+/// only the group's owner gets an event when that condition ends.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const DAY_MS: u64 = 86_400_000;
+/// Outages that ended longer ago than this are deleted.
+const RETENTION_MS: u64 = 366 * DAY_MS;
+/// The maximum number of stored outages for each group. Beyond that, the shortest is deleted.
+const MAX_OUTAGES: usize = 200;
+/// The maximum number of outages for each group in a status.
+const MAX_REPORTED_OUTAGES: usize = 5;
+
+impl ControlClients {
+    /// Triggers a new evaluation of the groups.
+    pub(crate) fn notify_state_changed(&self) {
+        self.state_changed.notify_one();
+    }
+
+    /// Returns the time at which a group was last seen running on this node, in milliseconds since 1970.
+    pub(crate) fn last_ran_ms(&self, group: &str) -> Option<u64> {
+        self.availability.lock().unwrap_or_else(PoisonError::into_inner).groups.get(group)?.last_ran_ms
+    }
+
+    /// Suspends observation while this node is catching up with the cluster after a freeze, or resumes it.
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.availability.lock().unwrap_or_else(PoisonError::into_inner).set_paused(is_paused);
+    }
+
+    /// Updates the availability history from a status, and adds the availability figures and the latest failover to the
+    /// status. Every status passes through this function, so none shows a group on its new node without also showing
+    /// the failover.
+    pub(crate) fn add_history(&self, status: &mut Status) {
+        let mut availability = self.availability.lock().unwrap_or_else(PoisonError::into_inner);
+        if !is_member(status) {
+            availability.has_observed = false;
+        } else if !availability.is_paused {
+            availability.is_unsaved |= availability.observe(status);
+        }
+
+        status.availability = availability.views(status.wall_ms);
+        let mut outages = self.outages.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_member(status) && !availability.is_paused {
+            outages.observe(&status.groups, &status.availability, status.wall_ms);
+        }
+        if let Some(counters) = &mut status.counters {
+            counters.outages = outages.views();
+        }
+
+        if let Some(sentence) = availability.describe_failover(status, jiff::tz::TimeZone::system) {
+            let details = status.internal.details.iter().map(String::as_str);
+            let sentences: Vec<&str> =
+                [&*status.internal.service].into_iter().chain(details).chain([&*sentence]).collect();
+            status.summary = sentences.join(" ");
+            status.last_failover = Some(sentence);
+        }
+    }
+
+    /// Observes the groups for as long as the daemon runs, and saves their availability in the state directory.
+    ///
+    /// The status is requested only after an event or a timeout, because a permanent `Request::Watch` would keep the
+    /// node from becoming idle.
+    pub(crate) async fn watch_availability(
+        self,
+        to_loop: LoopSender,
+        readiness: ReadinessTester,
+        state_dir: PathBuf,
+        run_dir: PathBuf,
+    ) {
+        *self.availability.lock().unwrap_or_else(PoisonError::into_inner) = Availability::open(&state_dir);
+        self.state_disk.directories.get_or_init(|| [state_dir.clone(), run_dir]);
+        let (mut is_polling, mut conditions) = (false, ConditionTracker::default());
+        loop {
+            let limit = if is_polling { POLL_INTERVAL } else { SAVE_INTERVAL };
+            let is_due = tokio::time::timeout(limit, self.state_changed.notified()).await.is_err() && !is_polling;
+            if is_due {
+                self.state_disk.measure_free_space().await;
+            }
+
+            let reply = self.query_controller(&to_loop, Request::Status, "hearthd".into(), SAVE_INTERVAL).await;
+            let Some(Reply::Status { status }) = reply else { continue };
+
+            readiness.observe(&status);
+            conditions.observe(&status, clock::now()).into_iter().for_each(|alert| to_loop.send_input(alert));
+            is_polling = has_unreachable_group(&status) || conditions.has_unconfirmed();
+            if is_member(&status) {
+                let (text, reports) = {
+                    let mut availability = self.availability.lock().unwrap_or_else(PoisonError::into_inner);
+                    if availability.is_paused {
+                        continue;
+                    }
+                    let is_due = std::mem::take(&mut availability.is_unsaved) || is_due;
+                    (
+                        is_due.then(|| availability.snapshot_json(clock::wall_ms(clock::now()))),
+                        availability.take_reports(&status),
+                    )
+                };
+
+                for request in reports.into_iter().chain(self.file_report(&status)) {
+                    // The reply is ignored, because an older daemon may refuse this request.
+                    to_loop.send_input(Input::Request { token: 0, request, by: "hearthd".into() });
+                }
+                if let Some(text) = text {
+                    // Write outside the lock, so that status requests do not wait for the disk. A failed write loses
+                    // only statistics.
+                    let state_dir = state_dir.clone();
+                    let write = move || save_history(&state_dir, &text, crate::secrets::has_secrets_in_names());
+                    let _ = tokio::task::spawn_blocking(write).await;
+                }
+            }
+
+            tokio::time::sleep(MIN_UPDATE_INTERVAL.max(UPDATE_INTERVAL_PER_GROUP * status.groups.len() as u32)).await;
+        }
+    }
+}
+
+/// Returns true if a group counts as starting or blocked although all of its resources are running. Such a group is
+/// waiting for its address provider or its probe port.
+fn has_unreachable_group(status: &Status) -> bool {
+    let mut starting: BTreeSet<&str> = status
+        .groups
+        .iter()
+        .filter(|group| matches!(group.state, RunState::Starting | RunState::Blocked))
+        .map(|group| group.id.as_str())
+        .collect();
+    for member in status.resources.iter().filter(|member| member.state != RunState::Started && !member.disabled) {
+        starting.remove(member.group.as_str());
+    }
+    !starting.is_empty()
+}
+
+/// Returns true if the local node is a member. Otherwise it knows nothing about the other nodes.
+fn is_member(status: &Status) -> bool {
+    status.nodes.iter().any(|node| node.local && node.online) && !status.internal.awaits_admission
+}
+
+/// The availability history of one group, from the time when it first ran.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct GroupHistory {
+    /// The start of the observation, in milliseconds since the Unix epoch.
+    since_ms: u64,
+    /// The outages, oldest first. The last one may still be in progress.
+    outages: Vec<Outage>,
+    /// The time at which the group was last seen running on this node, in milliseconds since the Unix epoch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    last_ran_ms: Option<u64>,
+    /// The location at which this daemon last saw the group.
+    #[serde(skip)]
+    last_location: Option<Location>,
+    /// True if there was an outage that offline nodes have not been informed of.
+    #[serde(skip)]
+    has_unreported_outage: bool,
+    /// True if a peer has reported an outage for a time in which this node saw the group running.
+    #[serde(skip)]
+    has_correction: bool,
+    /// The kind of the last outage's cause, while its incident may still add to that cause.
+    #[serde(skip)]
+    cause_kind: Option<IncidentKind>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Outage {
+    from_ms: u64,
+    /// The end of the outage; `None` while it is in progress.
+    to_ms: Option<u64>,
+    cause: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    failover: Option<FailoverView>,
+}
+
+/// The node on which a group is running, if any.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Location {
+    Node(String),
+    Nowhere,
+}
+
+impl Location {
+    /// Returns the location of a group, or `None` if its node is still `probing` it.
+    fn of_group(group: &GroupView, probing: &BTreeSet<&str>) -> Option<Location> {
+        if let (RunState::Started, Some(node)) = (&group.state, &group.node) {
+            return Some(Location::Node(node.clone()));
+        }
+        (!probing.contains(&*group.id)).then_some(Location::Nowhere)
+    }
+}
+
+/// Returns the groups with a member whose state on an online node is not known yet.
+fn probing_groups(status: &Status) -> BTreeSet<&str> {
+    let is_online = |name: &String| status.nodes.iter().any(|node| node.name == *name && node.online);
+    let unknown = status
+        .resources
+        .iter()
+        .filter(|resource| resource.state == RunState::Unknown && resource.node.as_ref().is_some_and(is_online));
+    unknown.map(|resource| resource.group.as_str()).collect()
+}
+
+impl GroupHistory {
+    /// Stops tracking a clone instance that its clone does not currently need, and keeps its history. Returns true if
+    /// this ended an outage.
+    fn suspend_tracking(&mut self, now_ms: u64) -> bool {
+        (self.last_location, self.cause_kind) = (None, None);
+        let open = self.outages.last_mut().filter(|outage| outage.to_ms.is_none());
+        open.map(|outage| outage.to_ms = Some(now_ms.max(outage.from_ms))).is_some()
+    }
+}
+
+impl Outage {
+    /// Returns how many milliseconds of this outage lie between `from_ms` and `now_ms`.
+    fn overlap_ms(&self, from_ms: u64, now_ms: u64) -> u64 {
+        self.to_ms.unwrap_or(now_ms).min(now_ms).saturating_sub(self.from_ms.max(from_ms))
+    }
+}
+
+/// The availability history of all groups, as stored in the state directory.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Availability {
+    /// The time of this node's last observation, in milliseconds since the Unix epoch.
+    seen_ms: u64,
+    groups: BTreeMap<String, GroupHistory>,
+    /// True if this daemon has made an observation since it started or was last frozen.
+    #[serde(skip)]
+    has_observed: bool,
+    /// True while this node's view predates a freeze, and must not be recorded.
+    #[serde(skip)]
+    is_paused: bool,
+    /// The start and end of the last period in which this node observed nothing.
+    #[serde(skip)]
+    unobserved_period: Option<(u64, u64)>,
+    /// The first time after the last unobserved period at which all nodes were online.
+    #[serde(skip)]
+    all_online_since_ms: Option<u64>,
+    /// The index of the log in the previous status.
+    #[serde(skip)]
+    applied: u64,
+    /// The groups as of the last change of the configuration.
+    #[serde(skip)]
+    configured_groups: Vec<GroupView>,
+    /// True if the history has changes that have not been saved yet.
+    #[serde(skip)]
+    is_unsaved: bool,
+}
+
+impl Availability {
+    /// Loads the history from the state directory. Starts an empty history if the file is missing or unreadable.
+    pub(crate) fn open(state_dir: &Path) -> Availability {
+        let text =
+            std::fs::read_to_string(state_dir.join(FILE_NAME)).ok().and_then(|text| vault::decrypt(state_dir, text));
+        text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
+    }
+
+    fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+        self.has_observed &= !is_paused;
+    }
+
+    /// Moves the history of each group whose id was changed by a configuration edit to its new id. Returns true if any
+    /// history was moved.
+    fn follow_renamed_groups(&mut self, status: &Status) -> bool {
+        let has_same_contents = self
+            .configured_groups
+            .iter()
+            .map(|group| (&group.name, &group.resources))
+            .eq(status.groups.iter().map(|group| (&group.name, &group.resources)));
+        let has_same_ids =
+            self.configured_groups.iter().map(|group| &group.id).eq(status.groups.iter().map(|group| &group.id));
+        if has_same_contents && has_same_ids {
+            return false;
+        }
+
+        let previous = std::mem::replace(&mut self.configured_groups, status.groups.clone());
+        let ids: BTreeSet<&String> = status.groups.iter().map(|group| &group.id).collect();
+        let mut has_moved = false;
+        for old in previous.iter().filter(|old| !ids.contains(&old.id)) {
+            let successor =
+                status.groups.iter().find(|new| !self.groups.contains_key(&new.id) && new.is_successor_of(old));
+            if let Some((successor, history)) =
+                successor.and_then(|successor| Some((successor, self.groups.remove(&old.id)?)))
+            {
+                self.groups.insert(successor.id.clone(), history);
+                has_moved = true;
+            }
+        }
+        has_moved
+    }
+
+    /// Records the current state of the groups. Returns true if the history has changed and should be saved.
+    pub(crate) fn observe(&mut self, status: &Status) -> bool {
+        let now_ms = status.wall_ms;
+        // Tolerate a wall clock that was set back.
+        let last_seen_ms = self.seen_ms.min(now_ms);
+
+        let is_renamed = !status.internal.is_merging && self.follow_renamed_groups(status);
+        let group_count = self.groups.len();
+        let configured: BTreeSet<&String> = status.groups.iter().map(|group| &group.id).collect();
+        self.groups.retain(|id, _| configured.contains(id) || status.internal.is_merging);
+        let mut changed = is_renamed || self.groups.len() != group_count;
+
+        let has_resumed = !std::mem::replace(&mut self.has_observed, true);
+        let is_any_node_offline = status.nodes.iter().any(|node| !node.online);
+        // A group counts as running until the last heartbeat of its node.
+        let last_heartbeat_ms = |name: &String| {
+            let node = status.nodes.iter().find(|node| node.name == *name);
+            now_ms.saturating_sub(node.and_then(|node| node.heard_ms).unwrap_or(0))
+        };
+        let (probing, previous_index) = (probing_groups(status), std::mem::replace(&mut self.applied, status.applied));
+        let is_new = |incident: &&Incident| incident.ended_at.is_none_or(|index| index > previous_index);
+
+        for group in &status.groups {
+            if group.health == Some(GroupHealth::Spare) {
+                changed |= self.groups.get_mut(&group.id).is_some_and(|history| history.suspend_tracking(now_ms));
+                continue;
+            }
+            let Some(location) = Location::of_group(group, &probing) else { continue };
+            let Some(history) = self.groups.get_mut(&group.id) else {
+                if location != Location::Nowhere {
+                    let history =
+                        GroupHistory { since_ms: now_ms, last_location: Some(location), ..GroupHistory::default() };
+                    self.groups.insert(group.id.clone(), history);
+                    changed = true;
+                }
+                continue;
+            };
+
+            let is_down = history.outages.last().is_some_and(|last| last.to_ms.is_none());
+            // After an unobserved period, ignore the previous location of a running group. That it is running now
+            // proves nothing about that period.
+            let old = history
+                .last_location
+                .replace(location.clone())
+                .filter(|_| !has_resumed || location == Location::Nowhere);
+            let old_node = match &old {
+                Some(Location::Node(node)) => Some(node.clone()),
+                _ => None,
+            };
+            if old_node.as_ref() == Some(&status.local) {
+                history.last_ran_ms = Some(now_ms);
+            }
+            let incident = status.internal.incidents.get(&group.id).filter(is_new);
+            let kind = incident.map_or(IncidentKind::Unknown, |incident| incident.kind);
+
+            // If the group had to be started after this node joined, it was down until then. The exception is a group
+            // that the cluster was only moving.
+            let is_planned = kind == IncidentKind::Decision;
+            let was_down = old.is_none() && has_resumed && status.internal.assigned_since_join.contains(&group.id);
+            let interval = match (old, location) {
+                (None, Location::Node(_)) if was_down && !is_planned => Some((last_seen_ms, Some(now_ms))),
+                (None, Location::Nowhere) if is_planned && !is_down => Some((now_ms, None)),
+                (Some(old), new) if old == new => None,
+                (None, Location::Node(_)) if is_down => Some((last_seen_ms, Some(last_seen_ms))),
+                (None, Location::Node(_)) => None,
+                (None, Location::Nowhere) => Some((last_seen_ms, None)),
+                // Both sides of a split were running the group, so there was no outage.
+                (Some(Location::Node(old)), Location::Node(_))
+                    if last_heartbeat_ms(&old) == now_ms && kind == IncidentKind::Unknown =>
+                {
+                    None
+                }
+                (Some(Location::Node(old)), Location::Node(_)) => Some((last_heartbeat_ms(&old), Some(now_ms))),
+                (Some(Location::Node(old)), Location::Nowhere) => Some((last_heartbeat_ms(&old), None)),
+                (Some(Location::Nowhere), _) => Some((now_ms, Some(now_ms))),
+            };
+
+            if let Some((from_ms, to_ms)) = interval {
+                history.has_unreported_outage |= is_any_node_offline || has_resumed;
+                history.record_outage(from_ms, to_ms, old_node, incident);
+                history.prune_outages(now_ms);
+            }
+            changed |= history.follow_incident(incident) || interval.is_some();
+        }
+
+        if has_resumed {
+            (self.unobserved_period, self.all_online_since_ms) = (Some((last_seen_ms, now_ms)), None);
+        }
+        self.all_online_since_ms = self.all_online_since_ms.or((!is_any_node_offline).then_some(now_ms));
+        // Keep merging the peers' outage reports for a while after all nodes are online. The node that observed the
+        // missed period may join much later, and its report arrives shortly after that.
+        let report_window_ms = 2 * SAVE_INTERVAL.as_millis() as u64;
+        if let Some(unobserved) = self
+            .unobserved_period
+            .filter(|_| self.all_online_since_ms.is_none_or(|at| now_ms.saturating_sub(at) < report_window_ms))
+        {
+            changed |= self.merge_reports(status, unobserved);
+        }
+
+        self.seen_ms = now_ms;
+        changed
+    }
+
+    /// Returns the availability figures of all groups.
+    pub(crate) fn views(&self, now_ms: u64) -> Vec<AvailabilityView> {
+        self.groups.iter().map(|(group, history)| history.view(group, now_ms)).collect()
+    }
+
+    /// Serializes the history, with `now_ms` as the time of the last observation.
+    pub(crate) fn snapshot_json(&mut self, now_ms: u64) -> String {
+        self.seen_ms = self.seen_ms.max(now_ms);
+        serde_json::to_string(self).unwrap_or_default()
+    }
+}
+
+/// Replaces the file atomically, so that a power cut leaves either the old or the new version. `encrypt` is needed if
+/// names contain passwords.
+pub(crate) fn save_history(state_dir: &Path, text: &str, encrypt: bool) -> std::io::Result<()> {
+    let text = if encrypt { vault::encrypt(state_dir, text)? } else { text.to_owned() };
+    crate::config::files::write_private(&state_dir.join(FILE_NAME), text.as_bytes())
+}
+
+impl GroupHistory {
+    /// Ends the outage that is in progress, or adds a new one if there is none. `node` is where this daemon last saw the
+    /// group running.
+    fn record_outage(&mut self, from_ms: u64, to_ms: Option<u64>, node: Option<String>, incident: Option<&Incident>) {
+        match self.outages.last_mut().filter(|last| last.to_ms.is_none()) {
+            Some(last) => last.to_ms = to_ms.map(|to| to.max(last.from_ms)),
+            None => {
+                let from_ms = from_ms.max(self.since_ms);
+                let is_decided = incident.is_some_and(|incident| incident.kind == IncidentKind::Decision);
+                self.cause_kind = (node.is_some() || is_decided).then_some(IncidentKind::Unknown);
+                let cause = match node {
+                    Some(node) => {
+                        incident.map_or_else(|| format!("it stopped running on {node}"), |it| it.cause.clone())
+                    }
+                    None => "it was already down when this node joined the cluster".to_owned(),
+                };
+                self.outages.push(Outage { from_ms, to_ms, cause, failover: None });
+            }
+        }
+    }
+
+    /// Copies the cause of the last outage from its incident. Returns true if the outage has changed.
+    fn follow_incident(&mut self, incident: Option<&Incident>) -> bool {
+        let (Some(kind), Some(outage)) = (&mut self.cause_kind, self.outages.last_mut()) else { return false };
+        let before = outage.clone();
+        if let Some(incident) = incident.filter(|incident| incident.kind >= (*kind).max(IncidentKind::Decision)) {
+            (*kind, outage.cause) = (incident.kind, incident.cause.clone());
+            if let (IncidentKind::Fault, Some(Location::Node(to))) = (incident.kind, &self.last_location) {
+                outage.failover =
+                    (incident.node != *to).then(|| FailoverView { from: incident.node.clone(), to: to.clone() });
+            }
+        }
+        self.cause_kind.take_if(|_| outage.to_ms.is_some());
+        *outage != before
+    }
+
+    fn view(&self, group: &str, now_ms: u64) -> AvailabilityView {
+        let uptime_ratio = |days: u64| {
+            let from_ms = now_ms.saturating_sub(days * DAY_MS).max(self.since_ms);
+            let down_ms: u64 = self.outages.iter().map(|outage| outage.overlap_ms(from_ms, now_ms)).sum();
+            let total_ms = now_ms.saturating_sub(from_ms).max(1);
+            1.0 - down_ms.min(total_ms) as f64 / total_ms as f64
+        };
+
+        let to_view = |outage: &Outage| OutageView {
+            from_ms: outage.from_ms,
+            took_ms: outage.to_ms.map(|to| to.saturating_sub(outage.from_ms)),
+            cause: outage.cause.clone(),
+            failover: outage.failover.clone(),
+        };
+        AvailabilityView {
+            group: group.to_owned(),
+            since_ms: self.since_ms,
+            day: uptime_ratio(1),
+            month: uptime_ratio(30),
+            year: uptime_ratio(365),
+            outages: self.outages.iter().rev().take(MAX_REPORTED_OUTAGES).map(to_view).collect(),
+        }
+    }
+
+    /// Deletes expired outages, and the shortest earlier outage if there are too many.
+    fn prune_outages(&mut self, now_ms: u64) {
+        self.outages.retain(|outage| outage.to_ms.is_none_or(|to| now_ms.saturating_sub(to) < RETENTION_MS));
+        if self.outages.len() > MAX_OUTAGES {
+            let length = |outage: &Outage| outage.overlap_ms(0, now_ms);
+            let shortest = (0..self.outages.len() - 1).min_by_key(|index| length(&self.outages[*index]));
+            shortest.map(|index| self.outages.remove(index));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

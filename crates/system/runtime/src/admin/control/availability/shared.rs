@@ -1,0 +1,153 @@
+//! Shares outages with nodes that missed them because they were off or frozen.
+//!
+//! The other nodes store the outages as attributes in the cluster state, which every node receives when it returns.
+//! Otherwise the node that died would be the only one whose figures omit the resulting outage.
+
+use super::{Availability, GroupHistory, Outage};
+use hearth_api::{AttributeScope, AttributeView, Request, Status};
+
+/// The attribute set in the cluster state that holds the outages, with one attribute for each group.
+const ATTRIBUTE_SET: &str = "hearth-outages";
+/// The time in milliseconds by which a reported outage may begin before this node's last observation. A peer dates an
+/// outage from the last heartbeat that it received, which can be that much earlier.
+const START_TOLERANCE_MS: u64 = 5000;
+/// The maximum length of an attribute value.
+const MAX_ATTRIBUTE_LEN: usize = 1000;
+/// The maximum number of characters of an outage's cause in an attribute value.
+const MAX_CAUSE_CHARS: usize = 120;
+/// The delay before an attribute is stored, so that the groups of one node, which fail together, are stored together.
+const ATTRIBUTE_DELAY_MS: u64 = 2000;
+
+fn is_outage_attribute(attribute: &AttributeView) -> bool {
+    matches!(&attribute.of, AttributeScope::Set { set } if set == ATTRIBUTE_SET)
+}
+
+impl Availability {
+    /// Returns the requests that publish outages to the nodes that missed them, and that remove the attributes of
+    /// deleted groups.
+    ///
+    /// The DC reports each outage once after it has ended, even if those nodes have already returned, as after a
+    /// freeze. Any node reports a correction.
+    pub(super) fn take_reports(&mut self, status: &Status) -> Vec<Request> {
+        let is_dc = status.dc.as_ref() == Some(&status.local);
+        let mut updates = Vec::new();
+        for (group, history) in &mut self.groups {
+            let is_over = history.outages.last().is_some_and(|last| last.to_ms.is_some());
+            if is_over && (history.has_correction || (is_dc && history.has_unreported_outage)) {
+                (history.has_correction, history.has_unreported_outage) = (false, false);
+                updates.push((group.clone(), Some(history.recent_outages_json())));
+            }
+        }
+
+        if status.nodes.iter().all(|node| node.online) && updates.is_empty() {
+            return Vec::new();
+        }
+
+        let removed = status
+            .attributes
+            .iter()
+            .filter(|attribute| is_dc && is_outage_attribute(attribute) && !self.groups.contains_key(&attribute.name));
+        updates.extend(removed.map(|attribute| (attribute.name.clone(), None)));
+        let scope = || AttributeScope::Set { set: ATTRIBUTE_SET.to_owned() };
+        updates
+            .into_iter()
+            .map(|(name, value)| Request::Attribute { of: scope(), name, value, delay_ms: ATTRIBUTE_DELAY_MS })
+            .collect()
+    }
+
+    /// Merges the outages that peers have reported for a period in which this node observed nothing. Returns true if
+    /// any was new.
+    pub(super) fn merge_reports(&mut self, status: &Status, (from_ms, to_ms): (u64, u64)) -> bool {
+        let mut has_changed = false;
+        for attribute in status.attributes.iter().filter(|attribute| is_outage_attribute(attribute)) {
+            let reported = serde_json::from_str::<Vec<Outage>>(&attribute.value).unwrap_or_default();
+            let Some(history) = self.groups.get_mut(&attribute.name) else { continue };
+            let from_ms = from_ms.max(history.since_ms);
+            let is_missed = |outage: &Outage| outage.from_ms < to_ms && outage.to_ms.is_some_and(|end| end > from_ms);
+
+            // Keep an outage that this node observed until its end, even if the missed outage begins at the same
+            // moment.
+            let last_end = history.outages.iter().filter_map(|local| local.to_ms).filter(|end| *end <= from_ms).max();
+            let earliest = last_end.map_or(0, |end| end.saturating_add(1));
+
+            for outage in reported.into_iter().filter(is_missed) {
+                // The reporting node may have been off for longer than this one, which saw the group running until
+                // `from_ms`. Move the start of such an outage to that time.
+                let is_too_early = outage.from_ms.saturating_add(START_TOLERANCE_MS) < from_ms;
+                let start = if is_too_early { from_ms } else { outage.from_ms };
+                let is_new = history.merge_outage(Outage { from_ms: start.max(earliest), ..outage });
+                history.has_correction |= is_new && is_too_early;
+                has_changed |= is_new;
+            }
+        }
+        has_changed
+    }
+}
+
+impl GroupHistory {
+    /// Serializes as many of the newest finished outages as fit into an attribute, oldest first.
+    fn recent_outages_json(&self) -> String {
+        let mut outages: Vec<Outage> = Vec::new();
+        let mut text = String::new();
+        for outage in self.outages.iter().rev().filter(|outage| outage.to_ms.is_some()) {
+            let cause = outage.cause.chars().take(MAX_CAUSE_CHARS).collect();
+            outages.insert(0, Outage { cause, ..outage.clone() });
+            let candidate = serde_json::to_string(&outages).unwrap_or_default();
+            if candidate.len() > MAX_ATTRIBUTE_LEN {
+                break;
+            }
+            text = candidate;
+        }
+        text
+    }
+
+    /// Inserts a reported outage in place of the local ones that it overlaps. Returns false if it is already known, or
+    /// overlaps an outage that is still in progress.
+    fn merge_outage(&mut self, outage: Outage) -> bool {
+        let end = outage.to_ms.unwrap_or(u64::MAX);
+        let overlaps = |local: &Outage| local.from_ms <= end && local.to_ms.is_none_or(|to| to >= outage.from_ms);
+        if self.outages.iter().any(|local| *local == outage || (overlaps(local) && local.to_ms.is_none())) {
+            return false;
+        }
+
+        self.cause_kind = self.cause_kind.take().filter(|_| self.outages.last().is_some_and(|last| last.from_ms > end));
+        self.outages.retain(|local| !overlaps(local));
+        let index = self.outages.partition_point(|local| local.from_ms < outage.from_ms);
+        self.outages.insert(index, outage);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The text is a report as a node has stored it. Every later release must be able to read it from the cluster
+    /// state.
+    #[test]
+    fn stored_outage_reports_round_trip() {
+        let json = r#"[{"from_ms":1798124000000,"to_ms":1798124002500,"cause":"web1 was lost"}]"#;
+        let outages: Vec<Outage> = serde_json::from_str(json).unwrap();
+        assert_eq!(serde_json::to_string(&outages).unwrap(), json);
+        let mut history = GroupHistory::default();
+        assert!(history.merge_outage(outages[0].clone()));
+        assert_eq!(history.recent_outages_json(), json);
+    }
+
+    /// Harm: the last move before a power failure disappears from the history, because the blackout begins where it ends.
+    #[test]
+    fn missed_outage_does_not_replace_the_preceding_one() {
+        let outage = |from_ms, to_ms| Outage { from_ms, to_ms: Some(to_ms), cause: "a cause".into(), failover: None };
+        let mut availability = Availability::default();
+        availability
+            .groups
+            .insert("web".into(), GroupHistory { outages: vec![outage(900, 1000)], ..GroupHistory::default() });
+        let mut attribute = serde_json::to_value(AttributeScope::Set { set: ATTRIBUTE_SET.to_owned() }).unwrap();
+        attribute["name"] = "web".into();
+        attribute["value"] = serde_json::to_string(&[outage(1000, 5000)]).unwrap().into();
+
+        let status = Status { attributes: vec![serde_json::from_value(attribute).unwrap()], ..Status::default() };
+        assert!(availability.merge_reports(&status, (1000, 6000)));
+        assert_eq!(availability.groups["web"].outages, [outage(900, 1000), outage(1001, 5000)]);
+    }
+}

@@ -1,0 +1,222 @@
+//! Turns persistent conditions in the status into alerts: a group that is down, a failover at risk, a dead heartbeat
+//! path.
+//!
+//! This is done outside the controller, because the forecast of a large cluster takes too long for its thread.
+
+use hearth_api::{GroupHealth, GroupView, LinkState, NodeState, Status};
+use hearth_controller::{Condition, Input};
+use hearth_types::Timestamp;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a condition must last before it is reported. All conditions hold briefly during a failover or the start of
+/// a cluster.
+const CONFIRM_AFTER: Duration = Duration::from_secs(10);
+
+/// A condition that currently holds.
+struct ObservedCondition {
+    since: Timestamp,
+    /// True if the condition has lasted for [`CONFIRM_AFTER`].
+    is_confirmed: bool,
+    /// True if this node has sent the alert for the condition.
+    is_alert_sent: bool,
+}
+
+/// The tracker of the alert conditions that have been observed and have not cleared.
+#[derive(Default)]
+pub(super) struct ConditionTracker(BTreeMap<Condition, ObservedCondition>);
+
+/// The state of a condition in one status.
+enum ConditionFinding {
+    /// The condition holds, as the text describes.
+    Holds(String),
+    /// The condition does not hold. The text is the alert to send if it held before.
+    Cleared(String),
+    /// The status is inconclusive, for example while a group is being restarted.
+    Unknown,
+}
+
+impl ConditionTracker {
+    /// Returns true if a condition holds but has not lasted long enough yet, so an alert may become due without a
+    /// status change.
+    pub(super) fn has_unconfirmed(&self) -> bool {
+        self.0.values().any(|observed| !observed.is_confirmed)
+    }
+
+    /// Evaluates a status, and returns the alerts that this node should send.
+    pub(super) fn observe(&mut self, status: &Status, now: Timestamp) -> Vec<Input> {
+        let (mut before, mut alerts) = (std::mem::take(&mut self.0), Vec::new());
+        for (condition, finding) in evaluate_conditions(status) {
+            // Each node sees its own heartbeat paths. Everything else is the same on all nodes, so only one reports it.
+            let is_sender = matches!(condition, Condition::LinkDown(_)) || is_reporting_node(status);
+            let mut send = |holds, text| alerts.push(Input::Condition { condition: condition.clone(), holds, text });
+            match (finding, before.remove(&condition)) {
+                (ConditionFinding::Holds(text), previous) => {
+                    let mut observed =
+                        previous.unwrap_or(ObservedCondition { since: now, is_confirmed: false, is_alert_sent: false });
+                    observed.is_confirmed = now.since(observed.since) >= CONFIRM_AFTER;
+                    if observed.is_confirmed && is_sender && !std::mem::replace(&mut observed.is_alert_sent, true) {
+                        send(true, text);
+                    }
+                    self.0.insert(condition, observed);
+                }
+                (ConditionFinding::Cleared(text), Some(previous)) if previous.is_confirmed && is_sender => {
+                    send(false, text)
+                }
+                (ConditionFinding::Unknown, Some(previous)) if previous.is_confirmed => {
+                    self.0.insert(condition, previous);
+                }
+                _ => {}
+            }
+        }
+        alerts
+    }
+}
+
+/// Returns true if this node sends the alerts about the whole cluster. That is the DC or, without quorum, the reachable
+/// node whose name sorts first.
+fn is_reporting_node(status: &Status) -> bool {
+    let reachable = status
+        .nodes
+        .iter()
+        .filter(|node| node.local || matches!(node.state, NodeState::Init | NodeState::Up | NodeState::Active));
+    let dc = status.dc.as_ref().filter(|_| status.quorum);
+    dc.or(reachable.map(|node| &node.name).min()) == Some(&status.local)
+}
+
+fn evaluate_conditions(status: &Status) -> Vec<(Condition, ConditionFinding)> {
+    let of_group = |group: &GroupView| (Condition::GroupDown(group.id.as_str().into()), group_finding(status, group));
+    let mut all: Vec<_> = status.groups.iter().map(of_group).collect();
+    all.push((Condition::AtRisk, risk_finding(status)));
+
+    let mut links: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for node in status.nodes.iter().filter(|node| !node.local && node.online) {
+        for link in &node.links {
+            links.entry(&link.name).or_default().extend((link.state == LinkState::Dead).then_some(node.name.as_str()));
+        }
+    }
+    for (link, silent) in links {
+        let finding = match silent.is_empty() {
+            true => ConditionFinding::Cleared(format!("The heartbeat path {link} works again on {}.", status.local)),
+            false => ConditionFinding::Holds(format!(
+                "{} is receiving no heartbeats from {} over {link}. Check the cable.",
+                status.local,
+                silent.join(", ")
+            )),
+        };
+        all.push((Condition::LinkDown(link.to_owned()), finding));
+    }
+    all
+}
+
+fn group_finding(status: &Status, group: &GroupView) -> ConditionFinding {
+    let label = group.label();
+    // Maintenance keeps a new group from starting, but does not explain why a running one went down.
+    let has_run = || status.availability.iter().any(|history| history.group == group.id);
+    match (group.health, &group.node) {
+        // This node left while the group was running elsewhere. It may have been removed from the cluster since.
+        (_, Some(_)) if status.internal.has_left => ConditionFinding::Unknown,
+        (Some(GroupHealth::Failed), _) if status.maintenance.is_empty() || has_run() => {
+            let state = if status.quorum { "is down" } else { "may be down" };
+            ConditionFinding::Holds(format!("{label} {state}: {}.", group.reason.trim_end_matches('.')))
+        }
+        (Some(GroupHealth::Ok | GroupHealth::Unmanaged), Some(node)) => {
+            ConditionFinding::Cleared(format!("{label} is running again, on {node}."))
+        }
+        (Some(GroupHealth::Disabled), _) => ConditionFinding::Cleared(format!("{label} is now stopped on purpose.")),
+        _ => ConditionFinding::Unknown,
+    }
+}
+
+/// Evaluates whether a failover is at risk. The result is unknown if a node is offline or in standby, or during
+/// maintenance. An offline node has its own alert, and the operator already knows about standby and maintenance.
+fn risk_finding(status: &Status) -> ConditionFinding {
+    let is_complete = status.nodes.iter().all(|node| node.online && !node.standby) && status.maintenance.is_empty();
+    if !status.quorum || !is_complete || status.groups.iter().any(GroupView::is_down) {
+        return ConditionFinding::Unknown;
+    }
+    let mut managed = status.groups.iter().filter(|group| group.health == Some(GroupHealth::Ok));
+    match managed.find_map(|group| Some((group, group.unsurvivable_loss().filter(|loss| !loss.is_configured)?))) {
+        Some((group, loss)) => ConditionFinding::Holds(loss.describe_for_group(group.label())),
+        None => ConditionFinding::Cleared("The fault that would have prevented a failover has ended.".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn sample_status(health: &str, link: &str, reason: Option<&str>) -> Status {
+        let node = |name: &str| {
+            json!({ "name": name, "state": "active", "online": true, "unclean": false, "local": name == "a", "unservable": [],
+                    "links": [{ "name": "eth1", "state": link, "loss_permille": 0 }] })
+        };
+        let group = json!({ "id": "ip", "name": "shop", "state": if health == "ok" { "started" } else { "blocked" },
+            "node": "a", "preferred": [], "resources": [], "reason": "b is down", "health": health,
+            "losses": [{ "node": "a", "reason": reason }] });
+        Status {
+            local: "a".into(),
+            dc: Some("a".into()),
+            quorum: true,
+            nodes: serde_json::from_value(json!([node("a"), node("b")])).unwrap(),
+            groups: vec![serde_json::from_value(group).unwrap()],
+            ..Status::default()
+        }
+    }
+
+    /// Observes each status at its time in seconds, and returns the texts of the alerts.
+    fn alert_texts(statuses: &[(u64, &Status)]) -> Vec<String> {
+        let mut conditions = ConditionTracker::default();
+        let inputs = statuses.iter().flat_map(|(at, status)| conditions.observe(status, Timestamp(at * 1_000_000_000)));
+        inputs.map(|input| if let Input::Condition { text, .. } = input { text } else { unreachable!() }).collect()
+    }
+
+    #[test]
+    fn lasting_outage_and_its_end_are_each_reported_once() {
+        let (down, starting, up) = (
+            sample_status("failed", "up", None),
+            sample_status("changing", "up", None),
+            sample_status("ok", "up", None),
+        );
+        let sent = alert_texts(&[(0, &down), (10, &down), (20, &down), (21, &starting), (22, &up), (40, &up)]);
+        assert_eq!(sent, ["shop is down: b is down.", "shop is running again, on a."]);
+        assert_eq!(alert_texts(&[(0, &down), (9, &starting), (12, &down), (20, &up)]), [""; 0]);
+    }
+
+    #[test]
+    fn a_node_that_has_left_reports_no_outage_of_another_nodes_group() {
+        let mut down = sample_status("failed", "up", None);
+        down.internal.has_left = true;
+        assert_eq!(alert_texts(&[(0, &down), (10, &down)]), [""; 0]);
+    }
+
+    #[test]
+    fn maintenance_hides_only_a_group_that_has_never_run() {
+        let mut down = sample_status("failed", "up", None);
+        down.maintenance.push(hearth_api::MaintenanceView { scope: "a".into(), by: "root".into(), since_ms: 0 });
+        assert_eq!(alert_texts(&[(0, &down), (10, &down)]), [""; 0]);
+
+        let (group, outages) = ("ip".into(), Vec::new());
+        down.availability.push(hearth_api::AvailabilityView {
+            group,
+            since_ms: 0,
+            day: 1.0,
+            month: 1.0,
+            year: 1.0,
+            outages,
+        });
+        assert_eq!(alert_texts(&[(0, &down), (10, &down)]), ["shop is down: b is down."]);
+    }
+
+    #[test]
+    fn only_the_dc_reports_a_risk_but_every_node_reports_its_links() {
+        let faulty = sample_status("ok", "dead", Some("b reaches only 0 of 1 ping nodes"));
+        let link = "a is receiving no heartbeats from b over eth1. Check the cable.";
+        let risk = "shop would not survive the loss of a: b reaches only 0 of 1 ping nodes.";
+        assert_eq!(alert_texts(&[(0, &faulty), (10, &faulty)]), [risk, link]);
+
+        let follower = Status { dc: Some("b".into()), ..faulty.clone() };
+        assert_eq!(alert_texts(&[(0, &follower), (10, &follower), (15, &faulty)]), [link, risk]);
+    }
+}

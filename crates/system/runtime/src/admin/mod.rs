@@ -1,0 +1,8 @@
+//! Serves operators: the control socket, reloads, and the distribution of configuration files.
+
+pub(crate) mod control;
+pub(crate) mod deploy;
+pub(super) mod main_request;
+pub(crate) mod reload;
+pub(crate) mod transaction;
+pub(crate) mod versions;

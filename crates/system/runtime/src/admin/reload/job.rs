@@ -1,0 +1,109 @@
+//! The kinds of reload: which texts each one reads, why it may be refused, and whether its resources replace the
+//! cluster's.
+
+use hearth_api::{ConfigFiles, FileCheck, KeyStep};
+use hearth_config::NodeListChange;
+use hearth_controller::{ConfigReview, ReloadPrecedence};
+
+/// The edit that is applied to the files before they are parsed.
+#[derive(Clone, Debug)]
+pub(crate) enum ConfigEdit {
+    /// Changes the list of nodes in ha.cf.
+    NodeList(NodeListChange),
+    /// Replaces all of resources.crm except its fence devices.
+    Resources(String),
+    /// Replaces all files except authkeys, only to check them.
+    Check(ConfigFiles),
+    /// Replaces all files except authkeys, to install a version.
+    Version {
+        files: ConfigFiles,
+        number: u64,
+        /// The digest for [`ReloadPrecedence::Over`].
+        base: u64,
+        /// True to leave locally edited files on disk. The edited files hold the final configuration, and this version
+        /// is only an intermediate step towards it.
+        keeps_edits: bool,
+    },
+    /// Applies one step of a key rotation to authkeys.
+    Keys(KeyStep),
+}
+
+/// A request to reload the configuration files.
+#[derive(Clone, Debug)]
+pub(crate) struct ReloadJob {
+    /// The edit to apply, or `None` to read the files as they are.
+    pub(crate) edit: Option<ConfigEdit>,
+    /// True to load the result; false to check it only.
+    pub(crate) commit: bool,
+    /// True for `hearth reload --force`.
+    pub(crate) force: bool,
+}
+
+/// The result of a [`ReloadJob`] that was not refused.
+pub(crate) struct ReloadOutcome {
+    pub(crate) check: FileCheck,
+}
+
+impl ReloadJob {
+    /// Returns the job of `hearth reload`.
+    pub(crate) fn without_edit(force: bool) -> ReloadJob {
+        ReloadJob { edit: None, commit: true, force }
+    }
+
+    /// Returns the cause of this reload, for the log.
+    pub(crate) fn title(&self) -> String {
+        match &self.edit {
+            None | Some(ConfigEdit::Check(_)) => "a check".to_owned(),
+            Some(ConfigEdit::NodeList(change)) => format!("a change of the list of nodes ({})", change.node()),
+            Some(ConfigEdit::Resources(_)) => "a change of resources.crm for all nodes".to_owned(),
+            Some(ConfigEdit::Version { number, .. }) => format!("configuration version {number}"),
+            Some(ConfigEdit::Keys(_)) => "hearth key rotate".to_owned(),
+        }
+    }
+
+    pub(super) fn precedence(&self) -> ReloadPrecedence {
+        match &self.edit {
+            Some(ConfigEdit::Version { base, .. }) => ReloadPrecedence::Over(*base),
+            Some(ConfigEdit::Keys(_)) => ReloadPrecedence::Never,
+            _ if self.force => ReloadPrecedence::Always,
+            _ => ReloadPrecedence::UnlessOutdated,
+        }
+    }
+
+    /// Returns the reasons why the files must not be loaded, one line each. A check only reports these reasons.
+    pub(super) fn refusal_reasons(&self, check: &FileCheck, review: &ConfigReview) -> Vec<String> {
+        let mut refusals =
+            if matches!(self.edit, Some(ConfigEdit::Check(_))) { Vec::new() } else { check.objections.clone() };
+        if self.edit.is_some() || self.force || review.is_stale {
+            return refusals;
+        }
+
+        if !review.undone_changes.is_empty() {
+            refusals.push(format!(
+                "the files on this node were outdated before they were edited, so loading them would undo {}; edit the files of \
+                 a current node and run `hearth apply` there, or use `hearth reload --force`",
+                review.undone_changes.join(", ")
+            ));
+        }
+
+        let remedy = "correct the constraints, or use `hearth reload --force`";
+        refusals.extend(review.stranded_groups.iter().map(|clause| format!("{clause}; {remedy}")));
+        refusals.extend(review.unstartable_resources.iter().map(|resource| {
+            let reason = check.unready.get(resource.as_str()).map(|reason| format!("because {reason}"));
+            let reason = reason.as_deref().unwrap_or("which lacks its agent, program or interface");
+            format!(
+                "{resource} cannot start on this node, {reason}, and a running resource would be \
+                 stopped for it; correct the name, or use `hearth reload --force` if other nodes have it"
+            )
+        }));
+
+        let evicting = check.failing_checks.iter().filter(|(name, _)| review.new_checks.contains(name));
+        refusals.extend(evicting.map(|(name, reason)| {
+            format!(
+                "the new check {name} fails on this node ({reason}), and a running group would need it; correct the check, reload a \
+                 node on which it passes first, or use `hearth reload --force`"
+            )
+        }));
+        refusals
+    }
+}

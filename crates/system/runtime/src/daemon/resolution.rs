@@ -1,0 +1,105 @@
+//! Waits at startup for host names in the configuration that do not resolve yet.
+//!
+//! At boot the name server may come up after hearthd. A node that started without a heartbeat path or a ping node could
+//! wrongly consider its peer dead, so the daemon starts only when it has every address.
+
+use crate::config::fallback::with_saved_files;
+use crate::config::files::{LocalEnvironment, REFUSAL_SUFFIX};
+use crate::config::setup::{DaemonError, Directories, StartConfig, accept_parsed, read_sources};
+use crate::os::sys::{STACK_SIZE, wait_for_signal};
+use hearth_config::{Level, Sources};
+use nix::sys::signal::{SigSet, Signal};
+use sd_notify::NotifyState;
+use std::io;
+use std::time::Duration;
+
+/// The interval between two attempts, and between two notifications of systemd's watchdog.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The result of reading the configuration once.
+enum ReadAttempt {
+    /// The configuration with its rendered warnings.
+    Ready(Box<StartConfig>),
+    /// The only errors are names that do not resolve.
+    Unresolved(String),
+}
+
+/// Reads the configuration like [`crate::load_config`], and repeats that while its only errors are unresolved names.
+/// Returns `None` if SIGTERM or SIGINT ends the wait.
+///
+/// # Errors
+/// The files have any other error, and those that were loaded last are missing or unusable too.
+pub fn wait_for_names(dirs: &Directories, node: Option<&str>) -> Result<Option<StartConfig>, DaemonError> {
+    let failed = |error: io::Error| DaemonError::System { context: "cannot wait for host names".into(), error };
+    let (mut attempt, mut reported) = (try_read_config(dirs, node)?, None);
+    let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP]);
+
+    loop {
+        let names = match attempt {
+            ReadAttempt::Ready(loaded) => return Ok(Some(*loaded)),
+            ReadAttempt::Unresolved(names) => names,
+        };
+        if reported.as_ref() != Some(&names) {
+            // Block the signals so that they can be awaited here. The main thread unblocks them when it has installed
+            // its handlers.
+            signals.thread_block().map_err(|error| failed(error.into()))?;
+            crate::report::log::print_error(&format!(
+                "hearthd: {names}. This node will join the cluster when every name in ha.cf resolves\n"
+            ));
+            notify_systemd(&[NotifyState::Ready, NotifyState::Status(&format!("Waiting: {names}"))]);
+            reported = Some(names);
+        }
+
+        // Read on another thread. An unresponsive name server blocks the resolver for longer than systemd's watchdog
+        // allows.
+        let (dirs, node) = (dirs.clone(), node.map(str::to_owned));
+        let reader =
+            std::thread::Builder::new().stack_size(STACK_SIZE).spawn(move || try_read_config(&dirs, node.as_deref()));
+        let reader = reader.map_err(failed)?;
+        loop {
+            if let Some(Signal::SIGTERM | Signal::SIGINT) = wait_for_signal(&signals, RETRY_INTERVAL).map_err(failed)? {
+                return Ok(None);
+            }
+            notify_systemd(&[NotifyState::Watchdog]);
+            if reader.is_finished() {
+                break;
+            }
+        }
+
+        attempt = reader.join().map_err(|_| failed(io::Error::other("reading the configuration panicked")))??;
+        if matches!(attempt, ReadAttempt::Ready(..)) {
+            notify_systemd(&[NotifyState::Status("")]);
+        }
+    }
+}
+
+fn try_read_config(dirs: &Directories, node: Option<&str>) -> Result<ReadAttempt, DaemonError> {
+    let on_disk = read_sources(dirs, node)?;
+    parse_once(dirs, on_disk.clone()).or_else(|error| {
+        let Some(Ok(mut attempt)) = with_saved_files(dirs, &on_disk).map(|saved| parse_once(dirs, saved)) else {
+            return Err(error);
+        };
+        if let ReadAttempt::Ready(loaded) = &mut attempt {
+            let errors = error.to_string();
+            let errors = errors.trim_end().trim_end_matches(REFUSAL_SUFFIX);
+            loaded.notes = format!("{errors}\nhearthd: starting with the last working configuration instead\n");
+        }
+        Ok(attempt)
+    })
+}
+
+fn parse_once(dirs: &Directories, sources: Sources) -> Result<ReadAttempt, DaemonError> {
+    let parsed = hearth_config::parse(&sources, &LocalEnvironment::new(&dirs.config));
+    let errors: Vec<_> = parsed.diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error).collect();
+    if !errors.is_empty() && errors.iter().all(|error| error.code == "unresolvable") {
+        let titles: Vec<&str> = errors.iter().map(|error| error.title.as_str()).collect();
+        return Ok(ReadAttempt::Unresolved(titles.join("; ")));
+    }
+    accept_parsed(&sources, parsed)
+        .map(|(config, notes)| ReadAttempt::Ready(Box::new(StartConfig { config, notes, sources })))
+}
+
+fn notify_systemd(state: &[NotifyState<'_>]) {
+    // Without systemd there is nothing to notify.
+    let _ = sd_notify::notify(state);
+}

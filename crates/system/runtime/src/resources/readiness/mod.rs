@@ -1,0 +1,94 @@
+//! Keeps testing whether this node could start the groups that it is not running.
+//!
+//! The tests have their own thread, because a file system may hang. A start or a change of the placement cancels them.
+
+pub(crate) mod drivers;
+mod round;
+mod worker;
+
+use anyhow::Context;
+use hearth_agents::readiness::owns_port;
+use hearth_agents::script::Scripts;
+use hearth_api::{GroupReadiness, RunState, Status};
+use hearth_config::Config;
+use hearth_types::{GroupId, NodeName};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::{mpsc, oneshot, watch};
+
+/// The inputs of a round of tests.
+#[derive(Clone)]
+struct TestInputs {
+    config: Arc<Config>,
+    scripts: Arc<Scripts>,
+    /// The groups that are running on other nodes, each with its owner.
+    remote_groups: BTreeMap<GroupId, NodeName>,
+}
+
+type ResultSender = oneshot::Sender<Vec<GroupReadiness>>;
+
+/// A handle to the thread that runs the readiness tests.
+#[derive(Clone)]
+pub(crate) struct ReadinessTester {
+    inputs: watch::Sender<TestInputs>,
+    requests: mpsc::Sender<ResultSender>,
+}
+
+/// The receiving ends of a [`ReadinessTester`].
+pub(crate) struct ReadinessWorker {
+    inputs: watch::Receiver<TestInputs>,
+    requests: mpsc::Receiver<ResultSender>,
+}
+
+impl ReadinessTester {
+    pub(crate) fn new(config: &Config, scripts: Scripts) -> (ReadinessTester, ReadinessWorker) {
+        let (config, scripts) = (Arc::new(config.clone()), Arc::new(scripts));
+        let (inputs, requests) =
+            (watch::channel(TestInputs { config, scripts, remote_groups: BTreeMap::new() }), mpsc::channel(1));
+        (
+            ReadinessTester { inputs: inputs.0, requests: requests.0 },
+            ReadinessWorker { inputs: inputs.1, requests: requests.1 },
+        )
+    }
+
+    pub(crate) fn reconfigure(&self, config: &Config, scripts: Scripts) {
+        self.inputs
+            .send_modify(|inputs| (inputs.config, inputs.scripts) = (Arc::new(config.clone()), Arc::new(scripts)));
+    }
+
+    /// Learns from a status which groups are running on other nodes.
+    pub(crate) fn observe(&self, status: &Status) {
+        let running = status.groups.iter().filter(|group| group.state == RunState::Started);
+        let owners = running.filter_map(|group| Some((group.id.as_str(), group.node.as_ref()?)));
+        let remote =
+            owners.filter(|(_, owner)| **owner != status.local).map(|(id, owner)| (id.into(), NodeName::new(owner)));
+        let remote: BTreeMap<GroupId, NodeName> = remote.collect();
+        self.inputs
+            .send_if_modified(|inputs| std::mem::replace(&mut inputs.remote_groups, remote) != inputs.remote_groups);
+    }
+
+    /// Cancels the tests in progress, so that a start does not wait for them.
+    pub(crate) fn interrupt(&self) {
+        self.inputs.send_modify(|_| {});
+    }
+
+    /// Runs all tests now.
+    pub(crate) async fn test_now(&self) -> anyhow::Result<Vec<GroupReadiness>> {
+        let (sender, results) = oneshot::channel();
+        self.requests.send(sender).await.ok().context("hearthd is stopping")?;
+        results.await.context("hearthd is stopping")
+    }
+
+    /// Returns true if a service of a group is listening on `port` on this node.
+    pub(crate) async fn owns_port(&self, group: &str, port: u16) -> bool {
+        let TestInputs { config, scripts, .. } = self.inputs.borrow().clone();
+        for spec in
+            config.resources.groups.iter().filter(|spec| spec.id.as_str() == group).flat_map(|spec| &spec.resources)
+        {
+            if drivers::is_service(spec) && owns_port(&scripts, spec, port).await {
+                return true;
+            }
+        }
+        false
+    }
+}
