@@ -25,6 +25,9 @@ pub struct QuarantineChecker {
     failed_start_times: BTreeMap<(usize, ResourceId), Vec<Timestamp>>,
     /// The number of failed starts since the beginning.
     total_failures: BTreeMap<(usize, ResourceId), usize>,
+    /// True from the decision to revert a change until the previous configuration is in effect, which clears the
+    /// failures (R-JOIN-7).
+    is_reverting: bool,
     /// The total number of daemon starts. A slow power switch can restart a node long after the act.
     daemon_starts: u64,
     /// The times at which each node was lost.
@@ -54,6 +57,11 @@ impl Checker for QuarantineChecker {
                 if !keeps_losses {
                     self.forget_losses();
                 }
+            }
+            Observation::Event { event, .. } if event.name == "change-reverted" => self.is_reverting = true,
+            Observation::Event { event, .. } if event.name == "configured" && self.is_reverting => {
+                self.is_reverting = false;
+                self.failed_start_times.clear();
             }
             Observation::OpStarted { node, action: OpAction::Start, spec } => {
                 self.check_early_retry(site, *node, &spec.id, reporter);

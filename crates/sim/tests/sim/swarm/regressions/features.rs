@@ -24,6 +24,11 @@ fn the_dc_does_not_undo_new_files_and_restart_their_resources() {
 }
 
 #[test]
+fn the_retry_delay_begins_again_after_a_revert() {
+    assert_passes(&draw_run(6_200_001_293, None));
+}
+
+#[test]
 fn a_restarted_non_voter_keeps_its_address() {
     assert_passes(&draw_sparse(9_119_799, None));
 }
