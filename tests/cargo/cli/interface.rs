@@ -52,7 +52,7 @@ fn every_json_field_is_documented() {
     let mut missing = Vec::new();
     let mut checked = 0;
 
-    for source in ["status.rs", "status/counters.rs", "reply.rs"] {
+    for source in ["status/mod.rs", "status/counters.rs", "reply.rs"] {
         let path = format!("{}/crates/core/api/src/{source}", env!("CARGO_MANIFEST_DIR"));
         let mut prefix = None;
         let mut is_hidden = false;
