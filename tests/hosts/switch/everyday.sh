@@ -13,7 +13,7 @@ scene_everyday() {
     local resources=/etc/ha.d/haresources
     desk setup web1 web2 --address 10.77.0.50/24 --service haproxy --yes
     begin_pings 10.77.0.50
-    says web2 "nothing starts, stops or moves" "sed -i 's/haproxy/name::web &/' $resources; hearth apply --yes"
+    says web2 "nothing starts, stops or moves" "sed -i s/name::main/name::web/ $resources; hearth apply --yes"
     says web1 "no online node has the agent" "sed -i s/haproxy/haprxy/ $resources; hearth apply --yes"
     on web1 sh -c "sed -i s/haprxy/haproxy/ $resources; echo 'deadtime 3' >>/etc/ha.d/ha.cf; hearth apply --yes"
     on web2 sh -c 'hearth key rotate && hearth rollback --yes && ! grep deadtime /etc/ha.d/ha.cf'

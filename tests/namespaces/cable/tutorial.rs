@@ -1,4 +1,4 @@
-//! Runs docs/tutorial/first-cluster.md on two real daemons, and compares the output that the tutorial and the README
+//! Runs docs/how-to/by-hand.md on two real daemons, and compares the output that the tutorial and the README
 //! show.
 //!
 //! The configuration files and commands come from the page. The lab replaces the package, systemd and the copying of
@@ -9,7 +9,7 @@ use crate::testbed::{host_disk_root, programs};
 use hearth_lab::{Cluster, ConfigFiles, wait_until};
 use std::time::Duration;
 
-const CHECKED_PAGES: [&str; 2] = ["docs/tutorial/first-cluster.md", "README.md"];
+const CHECKED_PAGES: [&str; 2] = ["docs/how-to/by-hand.md", "README.md"];
 const NODES: [&str; 2] = ["web1", "web2"];
 /// The tutorial uses the default timers, which are longer than those of the other tests.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -91,7 +91,7 @@ impl Tutorial {
         } else {
             assert!(
                 normalise_output(command, &output) == normalise_output(command, shown),
-                "docs/tutorial/first-cluster.md is out of date; UPDATE_GOLDEN=1 rewrites it.\nIt shows:\n{block}\nThe output is:\n{output}"
+                "docs/how-to/by-hand.md is out of date; UPDATE_GOLDEN=1 rewrites it.\nIt shows:\n{block}\nThe output is:\n{output}"
             );
         }
     }

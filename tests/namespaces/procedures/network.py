@@ -43,7 +43,7 @@ def prepare_lab(programs: Path) -> None:
     mount_lab()
     require(run(REPOSITORY / "resources/packaging/root", programs, PROGRAMS / "hearth", "hearth"))
     shutil.copy(REPOSITORY / "resources/packaging/scripts/installed", PROGRAMS)
-    shutil.copytree(PACKAGES / "nginx", PROGRAMS / "nginx")
+    shutil.copytree(PACKAGES, PROGRAMS / "packages")
     for package in (PACKAGES / "openssh-server").glob("*.deb"):
         require(run("dpkg-deb", "--extract", package, PROGRAMS / "ssh"))
     require(run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", LAB / "key"))
@@ -90,13 +90,14 @@ class Host(Machine):
 
     def power_on(self) -> None:
         super().power_on()
+        self.shell("ip route replace default via 10.77.0.1; systemd-tmpfiles --create --prefix=/run")
         self.shell("systemctl start multi-user.target")
 
     def type(self, text: str) -> subprocess.CompletedProcess[str]:
-        """Runs commands as on a terminal, and answers a question with yes."""
+        """Runs commands as on a terminal, and answers the first question with yes and the second with no."""
         keyboard, terminal = pty.openpty()
         try:
-            os.write(keyboard, b"yes\n")
+            os.write(keyboard, b"yes\nno\n")
             command = [*self.login_command(), "sh", "-ec", f"cd\n{text}"]
             return subprocess.run(
                 command,

@@ -1,4 +1,4 @@
-"""Plays the commands of the manual's production pair, its tests and its procedures. Each scene gets new hosts."""
+"""Plays the commands of the manual's guide, its tests and its procedures. Each scene gets new hosts."""
 
 import argparse
 import re
@@ -21,19 +21,19 @@ MAJORITY = "Recover when the majority is gone"
 
 class Manual:
     def __init__(self, directory: Path) -> None:
-        self.pair = Page(directory / "tutorial/production-pair.md")
-        self.tests = Page(directory / "tutorial/test-your-cluster.md")
+        self.guide = Page(directory / "guide.md")
+        self.tests = Page(directory / "how-to/test-your-cluster.md")
+        self.services = Page(directory / "how-to/services.md")
         self.procedures = Page(directory / "how-to/procedures.md")
 
 
 def install(network: Network, manual: Manual, *nodes: str) -> None:
-    network.play(manual.pair, "Install the software", 1, on=nodes)
+    network.play(manual.guide, "Install the software", 1, on=nodes)
 
 
 def build_pair(network: Network, manual: Manual) -> None:
     install(network, manual, *BOTH)
-    network.play(manual.pair, "Write the configuration", 1, on=("web1",))
-    network.play(manual.pair, "Start the cluster", 1, 2, 3, on=BOTH)
+    network.play(manual.guide, "Set up the cluster", 1, 2)
     network.expect_served("the start", "web1")
 
 
@@ -76,17 +76,18 @@ def fail_over(network: Network, owner: str, successor: str) -> None:
 
 
 def scene_pair(network: Network, manual: Manual) -> None:
-    network.play(manual.pair, "Test the alerts", 1)
+    network.play(manual.guide, "Test the alerts", 1)
     if not all("Subject: hearth: test " in network[name].mail() for name in BOTH):
         raise Wrong("a node has sent no test alert")
-    network.play(manual.pair, "Prove the failover", 1)
+    network.play(manual.guide, "Prove the failover", 1)
     network.forget_responses()
     fail_over(network, "web1", "web2")
-    network.play(manual.pair, "Prove the failover", 2)
+    network.play(manual.guide, "Prove the failover", 2)
     expect_mail(network, "node-lost", "takeover")
     network["web1"].power_on()
-    network.play(manual.pair, "Prove the failover", 3)
+    network.play(manual.guide, "Prove the failover", 3)
     network.expect_served("the move back", "web2", "web1")
+    network.play(manual.guide, "Daily work", 1)
 
     network.type("web1", "systemctl kill --signal=STOP nginx")
     expect_mail(network, "resource-failed")
@@ -148,9 +149,9 @@ def exchange_names(text: str) -> str:
 
 
 def scene_patch(network: Network, manual: Manual) -> None:
-    network.play(manual.procedures, PATCH, 1, 2, 3, 4)
+    network.play(manual.guide, PATCH, 1, 2, 3, 4)
     for number in (1, 2, 3):
-        for command in manual.procedures.block(PATCH, number):
+        for command in manual.guide.block(PATCH, number):
             host, text, *shown = map(exchange_names, (command.host or "", command.text, *command.shown))
             network.execute(network[host], Command(host, text, shown))
     network.expect_served("patching both nodes", "web1", "web2")
@@ -159,14 +160,14 @@ def scene_patch(network: Network, manual: Manual) -> None:
 
 
 def scene_patch_goes_wrong(network: Network, manual: Manual) -> None:
-    network.play(manual.procedures, PATCH, 1, 2, 3)
+    network.play(manual.guide, PATCH, 1, 2, 3)
     network.type("web2", "echo nonsense >>/etc/nginx/nginx.conf")
-    network.type("web1", f"! {manual.procedures.block(PATCH, 4)[0].text}")
+    network.type("web1", f"! {manual.guide.block(PATCH, 4)[0].text}")
     network.expect_served("the patched node cannot start nginx", "web1")
     expect_forecast(network, "web1", None)
     network.type("web2", "sed -i /nonsense/d /etc/nginx/nginx.conf; hearth clear")
 
-    network.play(manual.procedures, PATCH, 1)
+    network.play(manual.guide, PATCH, 1)
     expect_forecast(network, "web1", None)
     network["web1"].power_off()
     network.type("web2", "hearth list", "shop - stopped ...")
@@ -188,6 +189,11 @@ def scene_replace(network: Network, manual: Manual) -> None:
 
 
 def change_addresses(network: Network, manual: Manual, last_byte: int) -> None:
+    paths = "".join(f"ucast eth{index} 10.{77 + index}.0.{host}\n" for index in (0, 1) for host in (10, 11))
+    network.type("web1", f"printf '{paths}' >>/etc/ha.d/ha.cf; hearth apply")
+    network.expect_healthy(*BOTH)
+    network.type("web1", "sed -i /^bcast/d /etc/ha.d/ha.cf; hearth apply")
+    network.expect_healthy(*BOTH)
     network.play(manual.procedures, ADDRESS, 1)
     network["web2"].addresses = {"eth0": f"10.77.0.{last_byte}/24", "eth1": f"10.78.0.{last_byte}/24"}
     network.type("web2", "systemctl reboot")
@@ -218,8 +224,9 @@ def scene_address_mistyped(network: Network, manual: Manual) -> None:
 def scene_majority(network: Network, manual: Manual) -> None:
     network.add("web3")
     install(network, manual, "web3")
-    network.type("web1", "echo 'stateless systemd:nginx' >>/etc/ha.d/ha.cf; hearth apply")
-    network.type("web1", "hearth node add web3 --ssh web3 --ucast eth0=10.77.0.12 --ucast eth1=10.78.0.12")
+    network.type("web3", "systemctl disable --now nginx")
+    network.type("web1", "echo 'stateless nginx' >>/etc/ha.d/ha.cf; hearth apply")
+    network.type("web1", "hearth node add web3 --ssh web3")
     network.expect_healthy("web1", "web2", "web3")
     network.type("web1", "hearth move shop web2")
     network.expect_served("three nodes", "web1", "web2")
@@ -242,6 +249,52 @@ def scene_majority(network: Network, manual: Manual) -> None:
     fail_over(network, "web1", "web2")
 
 
+def play_recipe(network: Network, manual: Manual, heading: str, group: str, request: str, unit: str) -> None:
+    """Adds the group of a recipe. `request` must succeed on the client after the service is lost, and after a power loss."""
+
+    def expect_owner(owner: str) -> None:
+        network.type(owner, "hearth list", f"{group} {owner} running ...")
+        expect(f"`{request}` succeeds", lambda: network["client"].type(request).returncode == 0)
+
+    network.play(manual.services, heading, 1, on=BOTH)
+    network.play(manual.services, heading, 2)
+    expect_owner("web1")
+    network.type("web1", f"systemctl mask --runtime --now {unit}")
+    expect_owner("web2")
+    network["web1"].power_off()
+    network["web1"].power_on()
+    network.type("web1", "hearth list", f"{group} web2 running ...")
+    network.type("web2", "hearth clear")
+    network.type("web2", "hearth list", f"{group} web2 running * yes (web1)")
+    network["web2"].power_off()
+    expect_owner("web1")
+
+
+def scene_dns(network: Network, manual: Manual) -> None:
+    network.type("client", "apt install bind9-dnsutils")
+    request = "dig +short +time=1 @10.77.0.53 localhost | grep -x 127.0.0.1"
+    play_recipe(network, manual, "DNS server", "dns", request, "named")
+
+
+def scene_mysql(network: Network, manual: Manual) -> None:
+    request = "timeout 2 bash -c 'head -c 60 </dev/tcp/10.77.0.60/3306' | grep -aq 'MariaDB\\|not allowed'"
+    play_recipe(network, manual, "Two MySQL masters", "db", request, "mariadb")
+
+
+def scene_samba(network: Network, manual: Manual) -> None:
+    network.type("client", "apt install smbclient")
+    play_recipe(network, manual, "Samba", "files", "timeout 5 smbclient -N -L 10.77.0.45", "smbd")
+
+
+def scene_slow_recovery(network: Network, manual: Manual) -> None:
+    network.play(manual.services, "Slow crash recovery", 1, on=BOTH)
+    drop_in = "/etc/systemd/system/nginx.service.d/slow.conf"
+    network.type("web2", f"printf '[Service]\\nExecStartPre=sleep 100\\n' >{drop_in}; systemctl daemon-reload")
+    network["web1"].power_off()
+    network.type("web2", "hearth status", "...Hearth is waiting for it...")
+    network.expect_served("a start of 100 s", "web1", "web2")
+
+
 SCENES: dict[str, Callable[[Network, Manual], None]] = {
     "pair": scene_pair,
     "tests": scene_tests,
@@ -251,6 +304,10 @@ SCENES: dict[str, Callable[[Network, Manual], None]] = {
     "address": scene_address,
     "address-mistyped": scene_address_mistyped,
     "majority": scene_majority,
+    "dns": scene_dns,
+    "mysql": scene_mysql,
+    "samba": scene_samba,
+    "slow-recovery": scene_slow_recovery,
 }
 
 

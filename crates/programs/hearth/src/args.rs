@@ -105,6 +105,8 @@ pub(crate) enum Command {
     Status(crate::status::StatusOptions),
     /// List the groups with their node, state and backup nodes in a compact table
     List(crate::list::ListOptions),
+    /// Exit with 0 if a group is running on this node, and with 1 if it is not; for cron jobs
+    Owns(crate::status::OwnsOptions),
     /// Show a live full-screen view of the cluster, with keys for common commands
     Monitor,
     /// Serve a read-only status page, Prometheus metrics and checks for load balancers
@@ -212,6 +214,7 @@ pub(crate) enum Command {
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
     /// Drain a node: move everything off it and keep it empty, also after a reboot, until `hearth node online`
+    #[command(visible_alias = "drain")]
     Standby(crate::commands::NodeStandbyOptions),
     /// Let a drained node run resources again
     Online {
@@ -232,7 +235,7 @@ pub(crate) const EVERYDAY_COMMANDS: &[&str] =
 
 /// All other commands, by task.
 pub(crate) const COMMANDS_BY_TASK: &[(&str, &[&str])] = &[
-    ("Observe", &["list", "monitor", "web", "alert", "report", "replay"]),
+    ("Observe", &["list", "owns", "monitor", "web", "alert", "report", "replay"]),
     ("Operate", &["resource", "stop", "fence", "lvs"]),
     ("Configure", &["history", "rollback", "reload", "key", "agents", "configure", "simulate"]),
     ("Set up", &["setup", "disk", "realserver", "demo", "man", "completions"]),

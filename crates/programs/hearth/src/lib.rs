@@ -205,6 +205,7 @@ fn dispatch_command(command: Command, socket: &Path) -> Result<Exit, CliError> {
         Command::Move(options) => commands::run_move(socket, options),
         Command::Failback(options) => commands::run_failback(socket, &options),
         Command::Timeline(options) => timeline::run(socket, &options, &style),
+        Command::Owns(options) => status::run_owns(socket, &options),
         Command::Why(options) => why::run(socket, &options, &style),
         Command::Simulate(options) => simulate::run(&options, &style),
         Command::WhyNot(options) => simulate::run_why_not(socket, &options, &style),

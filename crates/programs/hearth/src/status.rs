@@ -5,10 +5,10 @@ use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use crate::remote::fleet;
 use clap::Args;
-use hearth_api::{Health, Reply, Request, Status};
-use hearth_display::OutputStyle;
+use hearth_api::{GroupView, Health, Reply, Request, RunState, Status};
 use hearth_display::status::directors::run_dir;
-use hearth_display::status::{StatusFilter, crm_mon_text, directors, status_text};
+use hearth_display::status::{StatusFilter, crm_mon_text, directors, find_groups, status_text};
+use hearth_display::{OutputStyle, sanitize};
 use hearth_runtime::director::director_views;
 use std::path::{Path, PathBuf};
 
@@ -49,6 +49,23 @@ pub(crate) fn run(socket: &Path, options: &StatusOptions, style: &OutputStyle) -
     let status = fetch_status(socket, RESPONSE_TIMEOUT)?;
     write_stdout(&render_status(&status, options, style)?)?;
     Ok(if options.exit_code { health_exit_code(&status) } else { Exit::Success })
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OwnsOptions {
+    /// The group, one of its resources, or a unique part of either name
+    group: String,
+}
+
+/// Exits with 0 if all of the group is running on this node, and with 1 if it is not. Prints only errors.
+pub(crate) fn run_owns(socket: &Path, options: &OwnsOptions) -> Result<Exit, CliError> {
+    let status = fetch_status(socket, RESPONSE_TIMEOUT)?;
+    let group = find_group(&status, &options.group)?;
+    // A node that is not online may know only the cluster state from before it was cut off or restarted.
+    let is_online = status.nodes.iter().any(|node| node.local && node.online);
+    let is_running = status.group_members(group).all(|member| member.state == RunState::Started);
+    let is_owner = is_online && is_running && group.node.as_ref() == Some(&status.local);
+    Ok(if is_owner { Exit::Success } else { Exit::Negative })
 }
 
 /// Queries the status from the daemon, and adds the state of the directors on this node.
@@ -109,4 +126,14 @@ fn health_exit_code(status: &Status) -> Exit {
         // A health value that this version does not know must not count as healthy.
         _ => Exit::Error,
     }
+}
+
+/// Returns the only group that matches `name`.
+pub(crate) fn find_group<'a>(status: &'a Status, name: &str) -> Result<&'a GroupView, CliError> {
+    if let [group] = find_groups(status, name)[..] {
+        return Ok(group);
+    }
+    let names: Vec<_> = status.groups.iter().map(GroupView::label).collect();
+    Err(CliError::new(Exit::Usage, format!("`{}` does not match exactly one group", sanitize(name)))
+        .help(format!("groups: {}", names.join(", "))))
 }

@@ -11,7 +11,7 @@ mod window;
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
-use crate::status::fetch_status;
+use crate::status::{fetch_status, find_group};
 use anyhow::{anyhow, bail};
 use cable::CableDrill;
 use clap::Args;
@@ -19,7 +19,6 @@ use client::ProbeClient;
 use fence::IdleNode;
 use hearth_api::{GroupSelector, GroupView, Health, Reply, Request, Status};
 use hearth_display::clock::format_duration_ms;
-use hearth_display::status::find_groups;
 use hearth_display::{OutputStyle, Page, Tone, sanitize};
 use interrupt::InterruptFlag;
 use serde_json::{Value, json};
@@ -361,15 +360,6 @@ impl Drill<'_> {
             measurements: Vec::new(),
         }
     }
-}
-
-fn find_group<'a>(status: &'a Status, name: &str) -> Result<&'a GroupView, CliError> {
-    if let [group] = find_groups(status, name)[..] {
-        return Ok(group);
-    }
-    let names: Vec<_> = status.groups.iter().map(|group| group.id.as_str()).collect();
-    Err(CliError::new(Exit::Usage, format!("`{}` does not match exactly one group", sanitize(name)))
-        .help(format!("groups: {}", names.join(", "))))
 }
 
 /// Returns true if systemd manages hearthd, and so would restart it after it is killed.

@@ -1,6 +1,8 @@
 //! Generates the files of a new cluster from the survey of its nodes.
 
-use super::survey::{Interface, SurveyedNode, netmask};
+use super::SetupOptions;
+use super::services::{ServiceTests, is_web_service};
+use super::survey::{Interface, SurveyedNode};
 use crate::error::{CliError, Exit};
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
@@ -19,8 +21,8 @@ pub(super) struct GeneratedFiles {
 /// Fails if the nodes share no network, no shared network contains the address, or the test fails.
 pub(super) fn generate_files(
     nodes: &[SurveyedNode],
-    address: &str,
-    services: &[String],
+    options: &SetupOptions,
+    tests: &ServiceTests,
     has_broadcast: &dyn Fn(&Interface) -> Result<bool, CliError>,
 ) -> Result<GeneratedFiles, CliError> {
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
@@ -30,7 +32,9 @@ pub(super) fn generate_files(
         return Err(error.help("check with `ip addr` on each node; they need one common network, and two are better"));
     }
 
-    let mut ha_cf = format!("node {}\n\n# Heartbeats on every network that all nodes share.\n", names.join(" "));
+    let SetupOptions { name, address, service: services, .. } = options;
+    let mut ha_cf =
+        format!("cluster {name}\nnode {}\n\n# Heartbeats on every network that all nodes share.\n", names.join(" "));
     let (address, mut notes) = (qualify_address(&networks, address)?, Vec::new());
     for network in &networks {
         let first = &network[0].name;
@@ -62,7 +66,16 @@ pub(super) fn generate_files(
         let _ = write!(ha_cf, "\n# The router. The service runs on a node that can reach it.\nping {gateway}\n");
     }
     ha_cf.push_str("\n# The service does not move back when its preferred node returns.\nauto_failback off\n");
+    ha_cf.push_str("\n# How often the service is checked, and when a node may try again after a failure.\n");
+    ha_cf.push_str("monitor 2s\nfailure_timeout 600s\n");
+    match &options.alert[..] {
+        [] => notes.push("nobody is notified of a failure; add --alert MAIL-ADDRESS".into()),
+        recipients => {
+            _ = write!(ha_cf, "\n# Mail about failures and failovers.\nalert MailTo {}\n", recipients.join(" "))
+        }
+    }
 
+    // A web server is usually stateless. Only the operator can be sure, so the line is only suggested.
     let stateless: Vec<&str> = services.iter().map(String::as_str).filter(|name| is_web_service(name)).collect();
     if nodes.len() > 2 && !stateless.is_empty() {
         let line = format!("stateless {}", stateless.join(" "));
@@ -73,20 +86,19 @@ pub(super) fn generate_files(
     }
 
     notes.extend(name_resolution_notes(nodes));
-    let haresources = format!("{} {address}{}\n", names[0], format_services(services));
+    if tests.check.is_none() && !services.is_empty() {
+        notes.push(
+            "a service that hangs will not be noticed; add a request with --check, such as http://ADDRESS/health"
+                .into(),
+        );
+    }
+
+    let mut words = vec![names[0].to_owned(), format!("name::{name}"), address];
+    words.extend(services.iter().cloned());
+    words.extend(tests.check.iter().map(|check| format!("check::{check}")));
+    words.extend(tests.readiness.iter().map(|test| format!("ready::{test}")));
+    let haresources = words.join(" ") + "\n";
     Ok(GeneratedFiles { ha_cf, haresources, notes })
-}
-
-/// Returns true for a web server or proxy, which is usually stateless. Only the operator can be sure, so `stateless` is
-/// only suggested.
-fn is_web_service(service: &str) -> bool {
-    let name = service.strip_prefix("systemd:").unwrap_or(service);
-    let name = name.strip_suffix(".service").unwrap_or(name);
-    ["apache2", "caddy", "envoy", "haproxy", "httpd", "lighttpd", "nginx", "traefik", "varnish"].contains(&name)
-}
-
-fn format_services(services: &[String]) -> String {
-    services.iter().map(|service| format!(" {service}")).collect()
 }
 
 /// Returns, for each network that all nodes share, the interfaces in that network in the order of the nodes.
@@ -106,20 +118,21 @@ fn shared_networks(nodes: &[SurveyedNode]) -> Vec<Vec<&Interface>> {
     networks
 }
 
+fn address_error(address: &str) -> CliError {
+    CliError::new(Exit::Usage, format!("`{}` is not an IPv4 address", hearth_display::sanitize(address)))
+        .help("write: --address 10.0.0.50/24")
+}
+
+/// Returns the virtual IP without its prefix length.
+pub(super) fn parse_ip(address: &str) -> Result<Ipv4Addr, CliError> {
+    address.split('/').next().and_then(|ip| ip.parse().ok()).ok_or_else(|| address_error(address))
+}
+
 /// Returns the virtual IP with its prefix length, and with its interface if that has the same name on all nodes.
 fn qualify_address(networks: &[Vec<&Interface>], address: &str) -> Result<String, CliError> {
     let (ip, prefix) = address.split_once('/').unwrap_or((address, ""));
-    let usage = || {
-        CliError::new(Exit::Usage, format!("`{}` is not an IPv4 address", hearth_display::sanitize(address)))
-            .help("write: --address 10.0.0.50/24")
-    };
-    let parsed: Ipv4Addr = ip.parse().map_err(|_| usage())?;
-
-    let contains_address = |network: &&Vec<&Interface>| {
-        let (network_address, prefix) = network[0].network();
-        u32::from(parsed) & netmask(prefix) == network_address
-    };
-    let Some(network) = networks.iter().find(contains_address) else {
+    let parsed = parse_ip(address)?;
+    let Some(network) = networks.iter().find(|network| network[0].contains(parsed)) else {
         let error = CliError::new(Exit::Error, format!("{ip} is not in a network that all nodes share"));
         return Err(error.help("choose a free address in the network that the clients use"));
     };
@@ -128,7 +141,8 @@ fn qualify_address(networks: &[Vec<&Interface>], address: &str) -> Result<String
         return Err(error.help("the virtual IP moves between the nodes: choose a free address"));
     }
 
-    let prefix = if prefix.is_empty() { network[0].prefix } else { prefix.parse().map_err(|_| usage())? };
+    let prefix =
+        if prefix.is_empty() { network[0].prefix } else { prefix.parse().map_err(|_| address_error(address))? };
     let has_one_name = network.iter().all(|interface| interface.name == network[0].name);
     Ok(if has_one_name { format!("{ip}/{prefix}/{}", network[0].name) } else { format!("{ip}/{prefix}") })
 }
@@ -158,12 +172,23 @@ fn name_resolution_notes(nodes: &[SurveyedNode]) -> Vec<String> {
 mod tests {
     use super::super::survey::test_node;
     use super::*;
+    use clap::Parser;
+
+    fn generate(nodes: &[SurveyedNode], arguments: &str, tests: &ServiceTests) -> Result<GeneratedFiles, CliError> {
+        #[derive(Parser)]
+        struct Arguments {
+            #[command(flatten)]
+            options: SetupOptions,
+        }
+        let options = Arguments::parse_from(format!("setup a b {arguments}").split(' ')).options;
+        generate_files(nodes, &options, tests, &|_| Ok(true))
+    }
 
     #[test]
     fn suggests_stateless_for_a_web_server_but_not_for_a_database() {
         let nodes = [1, 2, 3].map(|n| test_node(&format!("web{n}"), &format!("address eth0 10.0.0.{n}/24\n")));
-        let services = ["postgresql".into(), "systemd:nginx".into()];
-        let ha_cf = |nodes| generate_files(nodes, "10.0.0.50", &services, &|_| Ok(true)).expect("files").ha_cf;
+        let arguments = "--address 10.0.0.50 --service postgresql --service systemd:nginx";
+        let ha_cf = |nodes| generate(nodes, arguments, &ServiceTests::default()).expect("files").ha_cf;
         assert!(ha_cf(&nodes).ends_with("\n#stateless systemd:nginx\n"));
         assert!(!ha_cf(&nodes[..2]).contains("stateless"));
     }
@@ -181,12 +206,21 @@ mod tests {
             ),
         ];
 
-        let files = generate_files(&nodes, "10.0.0.50", &["apache2".into()], &|_| Ok(true)).expect("files");
-        assert_eq!(files.haresources, "web1 10.0.0.50/24/eth0 apache2\n");
+        let tests = ServiceTests { check: Some("10.0.0.50:80".into()), readiness: vec!["nginx::-t"] };
+        let arguments = "--address 10.0.0.50 --service nginx --name shop --alert ops@example.org";
+        let files = generate(&nodes, arguments, &tests).expect("files");
+        assert_eq!(files.haresources, "web1 name::shop 10.0.0.50/24/eth0 nginx check::10.0.0.50:80 ready::nginx::-t\n");
         let lines: Vec<&str> = files.ha_cf.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
-        let expected =
-            ["node web1 web2", "bcast eth0", "ucast eth1 10.1.0.2", "ucast ens5 10.1.0.1", "ping 10.0.0.254"];
-        assert_eq!(lines[..5], expected);
+        let expected = [
+            "cluster shop",
+            "node web1 web2",
+            "bcast eth0",
+            "ucast eth1 10.1.0.2",
+            "ucast ens5 10.1.0.1",
+            "ping 10.0.0.254",
+        ];
+        assert_eq!(lines[..6], expected);
+        assert_eq!(lines.last(), Some(&"alert MailTo ops@example.org"));
         assert!(
             matches!(&files.notes[..], [note] if note.starts_with("web1 cannot resolve web2")),
             "{:?}",
@@ -194,7 +228,7 @@ mod tests {
         );
 
         for invalid in ["10.2.0.1", "10.0.0.2", "ten"] {
-            assert!(super::generate_files(&nodes, invalid, &[], &|_| Ok(true)).is_err(), "{invalid}");
+            assert!(generate(&nodes, &format!("--address {invalid}"), &tests).is_err(), "{invalid}");
         }
     }
 }

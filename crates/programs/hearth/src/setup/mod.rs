@@ -3,6 +3,7 @@
 mod broadcast;
 mod files;
 pub(crate) mod join;
+mod services;
 mod steps;
 mod survey;
 mod trial;
@@ -29,6 +30,15 @@ pub(crate) struct SetupOptions {
     /// Service to run with the virtual IP: a systemd unit or a resource.d script; can be repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) service: Vec<String>,
+    /// Name of the cluster and of its group
+    #[arg(long, default_value = "main")]
+    pub(crate) name: String,
+    /// How to check the service, as after `check::` in haresources [default: the start page of a running web server]
+    #[arg(long, value_name = "CHECK")]
+    pub(crate) check: Option<String>,
+    /// Mail address for alerts; can be repeated
+    #[arg(long, value_name = "MAIL-ADDRESS")]
+    pub(crate) alert: Vec<String>,
     /// Replace an existing configuration; the old files are kept in /etc/ha.d/old-TIME
     #[arg(long)]
     pub(crate) replace: bool,
@@ -37,14 +47,11 @@ pub(crate) struct SetupOptions {
     pub(crate) yes: bool,
 }
 
-/// Surveys the hosts, shows the plan, asks for confirmation, installs the files, starts the daemons, and shows the
-/// status.
+/// Surveys the hosts, shows the plan, asks for confirmation, installs the files, starts the daemons, shows the
+/// status, and offers a drill.
 pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
-    let is_forbidden = |c: char| c == '\'' || c.is_whitespace() || c.is_control();
-    if let Some(invalid) = options.service.iter().find(|name| name.contains(is_forbidden)) {
-        let text = format!("`{}` is not a valid service name", sanitize(invalid));
-        return Err(CliError::new(Exit::Usage, text).help("use one word, as in haresources: apache2, systemd:nginx"));
-    }
+    let ip = files::parse_ip(&options.address)?;
+    check_words(options)?;
 
     let hosts = options.hosts.iter().map(|name| SshHost::new(name)).collect::<Result<Vec<_>, _>>()?;
     let survey_host = |host: &SshHost| survey_node(host, &options.hosts, options.replace);
@@ -59,9 +66,12 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
     }
 
     let has_broadcast = |interface: &_| broadcast::is_broadcast_delivered(&nodes, interface);
-    let mut files = generate_files(&nodes, &options.address, &options.service, &has_broadcast)?;
-    let address = options.address.split('/').next().unwrap_or_default();
-    trial::check_on_nodes(&nodes, &mut files, address)?;
+    let mut tests = services::find_tests(&nodes, &options.service, ip)?;
+    if let Some(check) = &options.check {
+        tests.check = Some(check.strip_prefix("check::").unwrap_or(check).to_owned());
+    }
+    let mut files = generate_files(&nodes, options, &tests, &has_broadcast)?;
+    trial::check_on_nodes(&nodes, &mut files, &ip.to_string())?;
     confirm_setup(&nodes, &files, options)?;
 
     let script = format!("{}hearth check >&2\n", write_files_script(&files, &generate_key()?));
@@ -75,8 +85,57 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
     let status = nodes[0].host.run_script(&wait_until_healthy_script())?;
     write_stdout(&format!("\n{}", hearth_display::sanitize_lines(&status)))?;
     write_stdout("\n")?;
-    Ok(if status.contains(NOT_HEALTHY_MESSAGE) { Exit::Negative } else { Exit::Success })
+    if status.contains(NOT_HEALTHY_MESSAGE) {
+        return Ok(Exit::Negative);
+    }
+    offer_drill(&nodes[0], options, tests.check == Some(format!("http://{ip}/")))
 }
+
+/// Refuses a value that would not be one word in the files.
+fn check_words(options: &SetupOptions) -> Result<(), CliError> {
+    let values = [
+        ("service name", &options.service[..], "apache2, systemd:nginx"),
+        ("name", std::slice::from_ref(&options.name), "shop"),
+        ("check", options.check.as_slice(), "http://10.0.0.50/health, pg_isready::-h::10.0.0.50"),
+        ("mail address", &options.alert[..], "ops@example.org"),
+    ];
+    let is_forbidden = |c: char| matches!(c, '\'' | '#' | '\\') || c.is_whitespace() || c.is_control();
+    for (kind, words, examples) in values {
+        if let Some(invalid) = words.iter().find(|word| word.is_empty() || word.contains(is_forbidden)) {
+            let text = format!("`{}` is not a valid {kind}", sanitize(invalid));
+            return Err(CliError::new(Exit::Usage, text).help(format!("use one word, such as: {examples}")));
+        }
+    }
+    Ok(())
+}
+
+/// Runs a drill on `node` if the operator agrees, and otherwise shows its command.
+fn offer_drill(node: &SurveyedNode, options: &SetupOptions, serves_http: bool) -> Result<Exit, CliError> {
+    let name = &options.name;
+    let port: &[&str] = if serves_http { &["--port", "80"] } else { &[] };
+    let arguments = [&["drill", name], port].concat();
+    write_stdout(&format!("A drill moves {name} to another node and back, to prove that it starts there.\n"))?;
+    if options.yes || !is_confirmed("Type yes to run it now: ")? {
+        write_stdout(&format!("To run it later, on {}: hearth {}\n", node.name, arguments.join(" ")))?;
+        return Ok(Exit::Success);
+    }
+
+    // The daemons have accepted the name, so it has no character that the shell would interpret.
+    let output = node
+        .host
+        .run_script(&format!("hearth {} --yes 2>&1 || echo '{DRILL_FAILED_MESSAGE}'\n", arguments.join(" ")))?;
+    write_stdout(&hearth_display::sanitize_lines(&output))?;
+    write_stdout("\n")?;
+    Ok(if output.contains(DRILL_FAILED_MESSAGE) { Exit::Negative } else { Exit::Success })
+}
+
+fn is_confirmed(prompt: &str) -> Result<bool, CliError> {
+    write_stdout(prompt)?;
+    let mut answer = String::new();
+    Ok(std::io::stdin().lock().read_line(&mut answer).is_ok() && answer.trim() == "yes")
+}
+
+const DRILL_FAILED_MESSAGE: &str = "The cluster is set up, but the drill has failed.";
 
 /// The message that the script appends to the status after a timeout.
 const NOT_HEALTHY_MESSAGE: &str = "The cluster is not healthy after a minute. The first line of the status shows why.";
@@ -135,13 +194,7 @@ fn confirm_setup(nodes: &[SurveyedNode], files: &GeneratedFiles, options: &Setup
     text.push_str("Then hearthd will be started on all nodes, and enabled at boot.\n");
     write_stdout(&text)?;
 
-    if options.yes {
-        return Ok(());
-    }
-
-    write_stdout("Type yes to continue: ")?;
-    let mut answer = String::new();
-    if std::io::stdin().lock().read_line(&mut answer).is_err() || answer.trim() != "yes" {
+    if !options.yes && !is_confirmed("Type yes to continue: ")? {
         let error = CliError::new(Exit::Negative, "not confirmed: nothing was changed");
         return Err(error.help("in a script, add --yes"));
     }

@@ -35,6 +35,11 @@ impl Interface {
     pub(super) fn network(&self) -> (u32, u8) {
         (u32::from(self.address) & netmask(self.prefix), self.prefix)
     }
+
+    /// Returns true if `ip` is in the interface's network.
+    pub(super) fn contains(&self, ip: Ipv4Addr) -> bool {
+        u32::from(ip) & netmask(self.prefix) == self.network().0
+    }
 }
 
 /// Returns the netmask for a prefix length.

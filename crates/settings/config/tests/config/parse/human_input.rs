@@ -391,7 +391,7 @@ fn surprising_behaviour_gets_a_warning() {
 fn every_key_in_the_documentation_is_recognised_as_public() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
     let mut texts = vec![root.join("README.md"), root.join("etc/authkeys")];
-    for directory in ["docs/tutorial", "docs/how-to", "docs/reference"] {
+    for directory in ["docs", "docs/how-to", "docs/reference"] {
         texts.extend(std::fs::read_dir(root.join(directory)).unwrap().map(|entry| entry.unwrap().path()));
     }
 
