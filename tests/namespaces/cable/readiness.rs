@@ -172,3 +172,18 @@ fn a_change_is_validated_with_the_same_tests() {
     assert_command(&testbed, "reload", 0, "ready::");
     wait_for_warning(&testbed, "`ready::` tests");
 }
+
+/// Harm: after every reboot, the status tells the operator to repair files that are equal.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_node_that_rejoins_is_not_reported_to_have_other_tests() {
+    let mut testbed = start_pair("app ready::/mnt/ha.d/resource.d/configtest", "");
+    let cut_at = testbed.cluster.lab.power_off("a").unwrap();
+    testbed.wait_until_served_by("b", cut_at);
+    testbed.cluster.lab.power_on("a").unwrap();
+    testbed.cluster.start("a").unwrap();
+
+    let status =
+        testbed.wait_for_status("b", "a is ready", |status| status.groups[0].standbys == Some(vec!["a".into()]));
+    assert!(!status.summary.contains("different hooks"), "{}", status.summary);
+}

@@ -423,6 +423,12 @@ impl Node {
                 self.send_to_executor(now, input);
             }
             self.follow_node_checks(now);
+            let local = self.cluster.cluster_state().and_then(|state| state.nodes.get(self.cluster.local()));
+            if local.is_some_and(|local| !local.has_probed) {
+                // The others rely on this node's attributes as soon as it has reported its probes.
+                self.publish_local_faults(now);
+                self.resources.attributes_mut().submit_pending_changes(&mut self.cluster, &mut self.agreement, now);
+            }
             self.run_executor(now);
             if self.cluster.adoptions().is_in_progress() {
                 // The first plan follows the probes, and would stop a resource whose rule needs one of these attributes.

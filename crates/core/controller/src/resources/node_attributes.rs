@@ -37,6 +37,9 @@ pub(crate) struct PendingAttributes {
     submitted: Vec<AttributeChange>,
     #[serde(rename = "said_at")]
     submitted_at: Timestamp,
+    /// The DC that this node knew at that time. Another one has not received the changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    submitted_to: Option<NodeName>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -321,7 +324,9 @@ impl PendingAttributes {
             .filter(|pending| state.is_effective_attribute_change(pending))
             .cloned()
             .collect();
-        if changes.is_empty() || (changes == self.submitted && now < self.submitted_at + RETRY_INTERVAL) {
+        let dc = cluster.known_dc();
+        let is_in_transit = changes == self.submitted && (dc.is_none() || dc == self.submitted_to);
+        if changes.is_empty() || (is_in_transit && now < self.submitted_at + RETRY_INTERVAL) {
             return;
         }
 
@@ -331,7 +336,7 @@ impl PendingAttributes {
                 pending.first_submitted_in = pending.first_submitted_in.or(Some(self.last_entry_number));
             }
         }
-        (self.submitted, self.submitted_at) = (changes.clone(), now);
+        (self.submitted, self.submitted_at, self.submitted_to) = (changes.clone(), now, dc);
         let (node, incarnation, number) = (cluster.local().clone(), cluster.incarnation(), self.last_entry_number);
         agreement.submit_entries(cluster, vec![Entry::Attributes { node, incarnation, number, changes }]);
     }
