@@ -2,10 +2,11 @@
 
 use crate::budget::{DEADTIME_MIN, DEFAULT_DEADTIME, MIN_DEADTIME_KEEPALIVES};
 use crate::ha_cf::{HaCf, min_serial_keepalive, slowest_serial_line};
+use crate::named_scripts::ScriptLine;
 use crate::report::{Report, closest_match, error, note, warning};
 use crate::{
-    Diagnostic, HeartbeatPath, Permits, SCHEDULING_ALLOWANCE, SERIAL_HEARTBEAT_BYTES, lease_budget, min_baud_for,
-    serial_heartbeat_time, watchdog_feed_interval,
+    Diagnostic, Environment, HeartbeatPath, Permits, SCHEDULING_ALLOWANCE, SERIAL_HEARTBEAT_BYTES, lease_budget,
+    min_baud_for, serial_heartbeat_time, watchdog_feed_interval,
 };
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -412,5 +413,23 @@ fn check_serial_speed(file: &HaCf, report: &mut Report) {
             continue;
         };
         report.push(diagnostic.label(describe_heartbeat_time(baud)).help(help));
+    }
+}
+
+/// Reports the `script` lines that name an unknown node, and those whose program the local node cannot run.
+pub(crate) fn check_scripts(file: &HaCf, environment: &dyn Environment, report: &mut Report) {
+    let is_witness = file.witnesses.iter().any(|(name, _)| *name == file.cluster.local);
+    for ScriptLine { script, span } in &file.scripts {
+        let node = script.node.as_ref().unwrap_or(&file.cluster.local);
+        if script.node.is_some() && !file.cluster.nodes.contains(node) {
+            let diagnostic = error("unknown-node", span.clone(), format!("no `node` line lists `{node}`"));
+            report.push(diagnostic.help("correct `node=`, or remove the line"));
+        } else if *node == file.cluster.local
+            && !is_witness
+            && let Some(reason) = environment.program_error(&script.program)
+        {
+            let title = format!("{} cannot be run on this node, and will be skipped: {reason}", script.program);
+            report.push(warning("no-program", span.clone(), title).help("install it, and make it executable"));
+        }
     }
 }

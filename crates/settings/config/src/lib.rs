@@ -100,7 +100,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     let models = sources.crm.as_ref().map(|text| crm::parse(text, environment, &mut file, &mut crm_report));
     if sources.ha_cf.is_some() {
         checks::check_ha_cf(&mut file, &mut ha_cf_report);
-        named_scripts::check_lines(&file, environment, &mut ha_cf_report);
+        checks::check_scripts(&file, environment, &mut ha_cf_report);
     }
 
     let haresources = sources.haresources.as_deref().unwrap_or("");

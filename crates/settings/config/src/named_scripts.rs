@@ -1,10 +1,9 @@
 //! The `script` lines of ha.cf, and the words of haresources that refer to them.
 
-use crate::Environment;
 use crate::fence_device::open_quotes_error;
 use crate::lex::{Word, lines, parse_boolean, strip_comment, words};
 use crate::quotes::parse_quoted_value;
-use crate::report::{Report, error, warning};
+use crate::report::{Report, error};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
@@ -20,7 +19,7 @@ const HOOK_STATES: [&str; 4] = ["MASTER", "BACKUP", "FAULT", "STOP"];
 /// A `script` line with the location of its name.
 pub(crate) struct ScriptLine {
     pub(crate) script: NamedScript,
-    span: Range<usize>,
+    pub(crate) span: Range<usize>,
 }
 
 /// Parses the words after `script`, or returns `None` after reporting an error.
@@ -83,24 +82,6 @@ fn unquote(word: &str) -> Option<String> {
     match word.split_once('=').filter(|_| !word.starts_with(['"', '\''])) {
         Some((option, value)) => Some(format!("{option}={}", parse_quoted_value(value)?)),
         None => parse_quoted_value(word),
-    }
-}
-
-/// Reports the lines that name an unknown node, and those whose program the local node cannot run.
-pub(crate) fn check_lines(file: &crate::ha_cf::HaCf, environment: &dyn Environment, report: &mut Report) {
-    let is_witness = file.witnesses.iter().any(|(name, _)| *name == file.cluster.local);
-    for ScriptLine { script, span } in &file.scripts {
-        let node = script.node.as_ref().unwrap_or(&file.cluster.local);
-        if script.node.is_some() && !file.cluster.nodes.contains(node) {
-            let diagnostic = error("unknown-node", span.clone(), format!("no `node` line lists `{node}`"));
-            report.push(diagnostic.help("correct `node=`, or remove the line"));
-        } else if *node == file.cluster.local
-            && !is_witness
-            && let Some(reason) = environment.program_error(&script.program)
-        {
-            let title = format!("{} cannot be run on this node, and will be skipped: {reason}", script.program);
-            report.push(warning("no-program", span.clone(), title).help("install it, and make it executable"));
-        }
     }
 }
 
