@@ -10,7 +10,7 @@ use std::time::Duration;
 const MOCK_SYSTEMCTL: &str = r#"
 [ ! -e "$SITE/silent" ] || exit 1
 [ ! -e "$SITE/busy" ] || { rm "$SITE/busy"; exit 1; }
-becomes() { sed -i --follow-symlinks "s/^ActiveState=.*/ActiveState=$1/" "$SITE/$2"; }
+becomes() { flock "$SITE/lock" sed -i --follow-symlinks "s/^ActiveState=.*/ActiveState=$1/" "$SITE/$2"; }
 ends() { [ -e "$SITE/main" ] || return 0; read -r main <"$SITE/main"; kill "$main"; while grep -q 'State:.[^Z]' "/proc/$main/status"; do sleep 0.05; done; }
 case $1 in
 show) shift 2; echo "$*" >>"$SITE/asked"; first=; for unit; do

@@ -119,7 +119,7 @@ async fn stop_job_of_a_script_does_not_deadlock_at_shutdown() {
     let site = site_with_units(&[("db.service", "ActiveState=inactive")]);
     let queues = r#"[ $1 = stop ] || exit 3
 echo Job=7 >>"$SITE/db.service"; until grep -qs ignore-dependencies "$SITE/calls"; do sleep 0.05; done
-sed -i /^Job=/d "$SITE/db.service""#;
+flock "$SITE/lock" sed -i /^Job=/d "$SITE/db.service""#;
     site.write_init_script("db", queues);
     fs::write(site.file("system"), "stopping\n").expect("a state");
     let stopped = site.run_for_result(lsb_request(OpAction::Stop, "db")).await;
