@@ -45,6 +45,10 @@ fn the_gate_and_the_relay_work_without_the_egress_hook_and_table_owners() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_fallback_gate_loads_from_a_saved_rule_set() {
-    let report = run_tests("net-dynamic-sets", &["-DDYNAMIC_SETS"], &["saved::the_gate", "saved::a_saved_gate"]);
-    assert!(report.contains("4 passed"), "{report}");
+    let report = run_tests(
+        "net-dynamic-sets",
+        &["-DDYNAMIC_SETS"],
+        &["saved::the_gate", "saved::a_saved_gate", "saved::the_table_of_a_planned_move"],
+    );
+    assert!(report.contains("5 passed"), "{report}");
 }
