@@ -3,7 +3,7 @@
 use crate::source::{assert_no_violations, extract_code, files, find_word, line_of, read, rust_files, test_ranges};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the crates of a directory may touch.
+/// The part of the standard library that the crates of a directory may use.
 #[derive(Clone, Copy, PartialEq)]
 enum Access {
     /// Nothing: they do not use the standard library.

@@ -1,4 +1,4 @@
-//! Whatever an import writes passes `hearth check`.
+//! Tests that the files which an import writes pass `hearth check`.
 
 use super::import::{COROSYNC_CONF, run_import};
 use std::path::{Path, PathBuf};

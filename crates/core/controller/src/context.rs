@@ -1,4 +1,4 @@
-//! What a part of the node needs to handle an input: the cluster, the buffer for its results, and the time.
+//! The context in which a part of the node handles an input: the cluster, the buffer for its results, and the time.
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;

@@ -1,4 +1,4 @@
-//! What the parsers of all configuration files report.
+//! The errors, warnings and notes that the parsers of all configuration files report.
 
 use crate::spelling::closest_match;
 use alloc::format;

@@ -300,7 +300,7 @@ fn peer_transitions_match_the_table() {
     }
 
     let head = "One peer as this node sees it (crates/core/membership): what comes of every event in every state.\n\
-                -> the state after it, [what is told], (what our next heartbeat says of it, if that is another).\n\
+                -> the state after it, [reported changes], (what our next heartbeat says of it, if that is another).\n\
                 Where there are several, something else decides: whether it was ever heard, and on which link.";
     compare("membership-peer.txt", head, &cells.print("-"));
 }
@@ -350,7 +350,7 @@ fn path_transitions_match_the_table() {
     }
 
     assert_eq!(cells.states(), ["down", "unknown", "up"]);
-    let head = "One link to one peer (crates/core/membership): what comes of every event in every state, [what is told].\n\
+    let head = "One link to one peer (crates/core/membership): what comes of every event in every state, [reported changes].\n\
                 Where there are several, something else decides: how many packets came in a row, and whether they count.";
     compare("membership-link.txt", head, &cells.print("-"));
 }

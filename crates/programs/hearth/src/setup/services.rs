@@ -19,9 +19,9 @@ const RESPONSE_PREFIX: &str = "response ";
 /// The words that follow the services in haresources.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct ServiceTests {
-    /// What follows `check::`.
+    /// The check, without `check::`.
     pub(super) check: Option<String>,
-    /// What follows each `ready::`.
+    /// The readiness tests, without `ready::`.
     pub(super) readiness: Vec<&'static str>,
 }
 

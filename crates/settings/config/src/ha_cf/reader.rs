@@ -1,4 +1,4 @@
-//! What the parsers of the directives work on: one line, and the settings that have been read so far.
+//! The input of a directive's parser: one line, and the settings that have been read so far.
 
 use crate::fence_device::ParsedDevice;
 use crate::haresources::ResourceDefaults;

@@ -1,4 +1,4 @@
-//! What must be decided for each directive: its form, whether it may differ between nodes, and what a reload does.
+//! The properties of a directive: its form, its scope and its reload rule.
 
 use super::reader::{HaCfReader, Line};
 use crate::{ClusterConfig, Config};
@@ -49,21 +49,21 @@ pub(super) const fn directive(name: &'static str, scope: Scope, reload: Reload, 
 
 /// Whether a directive may differ between nodes.
 pub(crate) enum Scope {
-    /// It must be equal on all nodes. The function returns the text that the setting adds to the digest which nodes
+    /// A setting that must be equal on all nodes. The function returns the text that it adds to the digest which nodes
     /// compare. For the default it returns `None`, so that older daemons compute the same digest.
     Equal(fn(&ClusterConfig) -> Option<String>),
-    /// It must be equal on all nodes, and has a fixed position in the digest of the settings or the resources.
+    /// A setting that must be equal on all nodes, and that `digest.rs` hashes itself. A new directive uses `Equal`.
     Hashed,
     /// A change is copied to all nodes, but nodes with different values still form a cluster.
     Shared,
-    /// It names a node's own devices, paths or peers. Every node needs the same number of such lines, so a line stays
+    /// A line with a node's own devices, paths or peers. Every node needs the same number of them, so a line stays
     /// on its node only if the other file has a counterpart.
     Paired,
-    /// It concerns only the node that has it.
+    /// A setting that concerns only the local node.
     Local,
 }
 
-/// What a reload does with a change.
+/// The rule by which a reload applies or refuses a change.
 pub(crate) struct Reload {
     /// The name under which the change is listed, and a function that detects it. Directives may share both.
     pub(crate) change: Option<(&'static str, Comparison<bool>)>,
