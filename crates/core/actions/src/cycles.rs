@@ -7,8 +7,12 @@ use alloc::vec;
 
 use hearth_model::graph::Action;
 
-use crate::StopCause;
 use crate::solver::{ActionRef, Solver, Wait};
+use crate::{BlockerKind, StopCause};
+
+fn is_between_starts(action: ActionRef, wait: &Wait) -> bool {
+    (action.action, wait.action, wait.kind) == (Action::Start, Action::Start, BlockerKind::Predecessor)
+}
 
 impl Solver<'_> {
     pub(crate) fn follows_ranks(&self, action: ActionRef, wait: &Wait) -> bool {
@@ -23,12 +27,24 @@ impl Solver<'_> {
         }
     }
 
+    /// Adds a wait that only delays an action. The delays of all stops must be added before those of the starts.
+    ///
+    /// Where a stop waits for a start, a cycle is broken at the delay of one start by another. The delayed start may have begun
+    /// before the other became pending, and only its own node knows that.
+    pub(crate) fn add_delay(&mut self, action: ActionRef, wait: Wait) {
+        if is_between_starts(action, &wait) && !self.breakable_waits.is_empty() {
+            self.breakable_waits.push((action, wait));
+        } else {
+            self.add_wait(action, wait);
+        }
+    }
+
     pub(crate) fn add_breakable_waits(&mut self) {
         // The executors see only released actions. Adding their waits first makes the planner break a cycle where they do.
         let mut waits = core::mem::take(&mut self.breakable_waits);
         waits.sort_by_key(|(action, wait)| {
             let is_released = self.is_released(*action) && wait.target().is_some_and(|target| self.is_released(target));
-            (!is_released, self.position(*action))
+            (!is_released, is_between_starts(*action, wait), self.position(*action))
         });
 
         for (action, wait) in waits {

@@ -21,7 +21,7 @@ impl Solver<'_> {
                 }
                 _ => continue,
             };
-            waits.into_iter().for_each(|wait| self.add_wait(action, wait));
+            waits.into_iter().for_each(|wait| self.add_delay(action, wait));
         }
 
         (0..self.slots.len()).for_each(|slot| self.add_migration(slot));
@@ -134,9 +134,14 @@ impl Solver<'_> {
             return;
         }
 
-        let starts = self.slots_of(own.resource).filter_map(|slot| self.slots[slot].start.as_ref());
+        let slots = self.slots_of(own.resource);
+        let fixed = slots.clone().filter_map(|slot| self.slots[slot].start.as_ref()).flat_map(|start| &start.waits);
+        let breakable = self
+            .breakable_waits
+            .iter()
+            .filter(|(start, _)| start.action == Action::Start && slots.contains(&start.slot));
         let waits: Vec<Wait> =
-            starts.flat_map(|start| &start.waits).filter(|wait| wait.kind.is_outer()).copied().collect();
+            fixed.chain(breakable.map(|(_, wait)| wait)).filter(|wait| wait.kind.is_outer()).copied().collect();
         waits.into_iter().for_each(|wait| self.add_wait(ActionRef { slot: source, action: Action::Stop }, wait));
     }
 
