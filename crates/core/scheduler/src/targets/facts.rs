@@ -43,6 +43,8 @@ pub(crate) struct PlacementContext<'a> {
     pub(super) assumptions: PlacementAssumptions,
     /// The clones that keep their present promotions, because some of their promotion scores are still missing.
     pub(super) undecided_clones: &'a [usize],
+    /// True while a promotable clone is recovering from a failure. Its outcome decides the load of the nodes.
+    pub(super) is_recovering: bool,
 }
 
 /// The ways in which one placement deviates from the cluster state. Top-level resources are identified by their indices
@@ -76,9 +78,11 @@ impl<'a> PlacementContext<'a> {
             positions: Vec::new(),
             assumptions: PlacementAssumptions::default(),
             undecided_clones: &[],
+            is_recovering: false,
         };
         PlacementContext {
             positions: context.model.units.iter().map(|unit| context.current_occupancy(unit)).collect(),
+            is_recovering: context.model.units.iter().any(|unit| context.is_promotable_recovering(unit)),
             ..context
         }
     }
@@ -318,7 +322,7 @@ impl<'a> PlacementContext<'a> {
                 true => obstacle.as_ref().is_some_and(|obstacle| obstacle.eviction.is_none()),
                 false => awaits_fence(state, node),
             };
-            if is_load_changing {
+            if is_load_changing || self.is_recovering {
                 engine.suspend_balancing();
             }
         }

@@ -71,6 +71,26 @@ impl PlacementContext<'_> {
             && !members.iter().any(|member| self.has_failed(member, node))
     }
 
+    /// Returns true if an instance of a promotable clone has failed, or if a primary has lost its promotion score to another
+    /// instance. A failing monitor withdraws the score before it exits.
+    pub(super) fn is_promotable_recovering(&self, unit: &PlacementUnit) -> bool {
+        let roles = if unit.clone.is_some() { self.promoted_roles(unit) } else { Vec::new() };
+        if roles.is_empty() {
+            return false;
+        }
+
+        let state = self.cluster_state;
+        let members = |id: &GroupId| state.model.group(id).into_iter().flat_map(|group| &group.resources);
+        let has_failed =
+            |member: &ResourceSpec| state.active_nodes(&member.id).any(|node| self.has_failed(member, node));
+        let is_outscored = |role: &ResourceSpec| {
+            let has_score = |node: &NodeName| promotion_score(state, self.model, role.primitive(), node).is_some();
+            !state.active_nodes(&role.id).all(has_score) && state.node_order.iter().any(has_score)
+        };
+        roles.iter().flat_map(members).any(is_outscored)
+            || self.groups_of(unit, false).iter().flat_map(members).any(has_failed)
+    }
+
     fn is_up(&self, member: &ResourceSpec, node: &NodeName) -> bool {
         self.cluster_state.assignment_for(&member.id, node).is_some() && self.cluster_state.is_started(&member.id, node)
     }
