@@ -30,16 +30,18 @@ impl Executor {
         self.peers.as_ref()
     }
 
-    /// Activates the ordering graph from this node's files if its digest equals `digest`, which comes from the cluster
-    /// state. Returns true if this call activated it.
-    pub(crate) fn activate_graph(&mut self, digest: u64) -> bool {
+    /// Activates the ordering graph from this node's files if it has the digest of the cluster state. Returns true if this
+    /// call activated it.
+    pub(crate) fn activate_graph(&mut self, state: &ClusterState) -> bool {
         let (configured_digest, graph, is_active) = &mut self.configured_graph;
-        if *is_active || *configured_digest != digest || (graph.is_empty() && self.graph.is_empty()) {
+        if *is_active || *configured_digest != state.digest || (graph.is_empty() && self.graph.is_empty()) {
             return false;
         }
         *is_active = true;
         let held = self.resources.values().filter(|resource| resource.may_be_active());
-        let active: BTreeSet<&str> = held.map(|resource| resource.spec.primitive()).collect();
+        // A local stop may have to wait for a removed resource on another node.
+        let active = held.map(|resource| &*resource.spec).chain(state.orphaned_resources.values());
+        let active: BTreeSet<&str> = active.map(ResourceSpec::primitive).collect();
         self.graph = graph.with_orphans_of(&self.graph, |name| active.contains(name));
         true
     }
@@ -48,26 +50,29 @@ impl Executor {
     /// it is not touched.
     pub(crate) fn update_specs(&mut self, state: &ClusterState) {
         let former_positions = self.former_positions(state);
+        let was_configured = |id: &ResourceId| self.resources.get(id).is_some_and(|resource| resource.in_model);
+        let has_other_resources = !state.model.resources().all(|(_, spec)| was_configured(&spec.id))
+            || self.resources.iter().any(|(id, resource)| resource.in_model && state.model.resource(id).is_none());
+
         self.resources.values_mut().for_each(|resource| resource.in_model = false);
-        let is_reconfigured = self.probed_generation.is_some();
-        let mut known = self.resources.keys().chain(self.adoptable_resources.keys());
-        let has_removed_resources = known.any(|id| state.model.resource(id).is_none() && self.counts_as_active(id));
+        let (is_reconfigured, mut added) = (self.probed_generation.is_some(), BTreeSet::new());
         for group in &state.model.groups {
-            let runs_elsewhere = state.assignments.get(&group.id).is_some_and(|assigned| assigned.node != self.local);
             for (position, spec) in group.resources.iter().enumerate() {
                 let is_new = is_reconfigured && !self.resources.contains_key(&spec.id);
-                // A new daemon does not know what the change has added, only what its predecessor had not started.
-                let may_be_new = is_new || !(is_reconfigured || runs_elsewhere || self.counts_as_active(&spec.id));
+                added.extend(is_new.then_some(&spec.id));
                 let resource = self.upsert_resource(spec, &group.id);
                 // A newly configured address may already be in use on another node that has not had time to report it,
                 // so probe for a conflict.
                 resource.needs_conflict_probe |= is_new && resource.is_address();
-                resource.is_replacement = has_removed_resources && (may_be_new || resource.is_replacement);
                 resource.in_model = true;
                 (resource.former_predecessor, resource.former_dependents) = (None, Vec::new());
                 resource.group = group.id.clone();
                 resource.position = position;
             }
+        }
+
+        if has_other_resources {
+            self.mark_replacements(state, &added);
         }
 
         for spec in state.orphaned_resources.values() {

@@ -424,7 +424,7 @@ impl Executor {
             self.retry_unreported_stops(state);
         }
 
-        let has_new_graph = self.activate_graph(state.digest);
+        let has_new_graph = self.activate_graph(state);
         let attribute = state.attribute(&self.local, hearth_model::graph::MAINTENANCE_ATTRIBUTE);
         self.node_in_maintenance = self.graph.is_node_in_maintenance(&self.local, attribute);
         if !is_same_lineage || has_new_graph || !self.apply_incrementally(state) {

@@ -307,6 +307,7 @@ impl Executor {
             let ids: Vec<ResourceId> = self.resources.keys().cloned().collect();
             self.refresh_index(&ids);
             self.index.dirty.extend(ids);
+            self.index.mark_remote_instances_dirty();
             // Compute the conditions again, because the complete index may reveal unprobed resources.
             self.index.conditions = Some(self.global_conditions(now));
         }

@@ -43,6 +43,7 @@ impl Executor {
                     self.end_replacements(&op.spec);
                 }
                 if is_first {
+                    self.begin_replacements(&id);
                     self.presume_members_running(&id, result.remark.is_some());
                 }
             }

@@ -11,7 +11,7 @@ use hearth_actions::{
 };
 use hearth_cib::{Capability, ClusterState};
 use hearth_model::graph::{Action, Management};
-use hearth_types::{GroupId, NodeName, OpAction, ResourceId};
+use hearth_types::{GroupId, NodeName, OpAction, ResourceId, ResourceSpec};
 
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::local::{DirtyReason, LocalResource, ResourcePhase};
@@ -50,26 +50,28 @@ impl Executor {
             earlier: resource.former_predecessor.as_ref(),
             later: &resource.former_dependents,
         });
+        let remote = state.orphaned_resources.values().filter(|spec| !self.resources.contains_key(&spec.id));
+        let remote = remote.map(|spec| RemovedResource { spec, earlier: None, later: &[] });
         ActionGraph::new(&Definitions {
             model: &state.model,
             graph: &self.graph,
             observer: Some(&self.local),
-            removed: removed.collect(),
+            removed: removed.chain(remote).collect(),
             replacements: replacements.collect(),
         })
     }
 
     /// Returns the instances of a resource that can affect the actions of this node.
     pub(crate) fn instances_of(&self, id: &ResourceId) -> Vec<Instance> {
-        let Some((resource, state)) = self.resources.get(id).zip(self.cluster_state.as_ref()) else {
-            return Vec::new();
-        };
-        let mut instances = Vec::from_iter(self.local_instance(state, resource));
+        let Some(state) = self.cluster_state.as_ref() else { return Vec::new() };
+        let resource = self.resources.get(id);
+        let Some(spec) = resource.map(|resource| &*resource.spec).or_else(|| state.spec(id)) else { return Vec::new() };
+        let mut instances = Vec::from_iter(resource.and_then(|resource| self.local_instance(state, resource)));
 
         // A node that is giving everything up keeps only the order of its own resources.
         if self.has_lease && !self.stop_everything && self.index.actions.spans_nodes(id) {
             let peers = state.active_nodes(id).filter(|node| **node != self.local && state.is_admitted(node));
-            instances.extend(peers.map(|node| self.remote_instance(state, resource, node)));
+            instances.extend(peers.map(|node| self.remote_instance(state, spec, node)));
         }
         instances
     }
@@ -163,18 +165,18 @@ impl Executor {
             && (resource.needs_monitor || (resource.has_outdated_definition() && self.can_apply_changes()))
     }
 
-    fn remote_instance(&self, state: &ClusterState, resource: &LocalResource, node: &NodeName) -> Instance {
+    fn remote_instance(&self, state: &ClusterState, spec: &ResourceSpec, node: &NodeName) -> Instance {
         let presence = match self.is_peer_responsive(node) {
             false => Presence::Silent,
             true if !state.supports(Capability::Overrides) => Presence::Uncoordinated,
             true if self.intentions.leaving.contains(node) => Presence::Leaving,
             true => Presence::Online,
         };
-        let mut instance = Instance::recorded(state, &self.graph, &self.failure_policy, &resource.spec, node, presence);
+        let mut instance = Instance::recorded(state, &self.graph, &self.failure_policy, spec, node, presence);
         if instance.phase == Phase::Running && !self.has_current_reports(state, node) {
             instance.phase = Phase::Unknown;
         }
-        if self.intentions.retained_promotions.contains(&resource.spec.id) {
+        if self.intentions.retained_promotions.contains(&spec.id) {
             instance.retain_promotion();
         }
         instance

@@ -3,7 +3,7 @@
 //! A new resource may need a port or a file that a removed one is using, and an agent may not be able to tell the two apart.
 //! The later members of a group may be using a removed member.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use hearth_cib::ClusterState;
@@ -142,6 +142,31 @@ impl Executor {
         })
     }
 
+    /// Determines the resources that must wait for the removed ones. `added` holds those that a change has just added.
+    pub(crate) fn mark_replacements(&mut self, state: &ClusterState, added: &BTreeSet<&ResourceId>) {
+        let mut known = self.resources.keys().chain(self.adoptable_resources.keys());
+        let has_removed_resources = known.any(|id| state.model.resource(id).is_none() && self.counts_as_active(id));
+        for (group, spec) in state.model.resources() {
+            // A new daemon does not know what the change has added, only what its predecessor had not started.
+            let runs_elsewhere = state.assignments.get(&group.id).is_some_and(|assigned| assigned.node != self.local);
+            let is_known = self.probed_generation.is_some() || runs_elsewhere || self.counts_as_active(&spec.id);
+            if let Some(resource) = self.resources.get_mut(&spec.id) {
+                let may_be_new = resource.is_replacement || added.contains(&spec.id) || !is_known;
+                resource.is_replacement = has_removed_resources && may_be_new;
+            }
+        }
+    }
+
+    /// Determines the replacements if the probe of `probed` has revealed the first removed resource that is active.
+    pub(crate) fn begin_replacements(&mut self, probed: &ResourceId) {
+        let is_removed = self.resources.get(probed).is_some_and(|resource| !resource.in_model);
+        let is_only_one = is_removed && self.removed_resources().map(|old| &old.spec.id).eq([probed]);
+        if let Some(state) = self.cluster_state.as_ref().filter(|_| is_only_one).cloned() {
+            self.mark_replacements(&state, &BTreeSet::new());
+            self.invalidate_index();
+        }
+    }
+
     /// Ends the replacement once the last removed resource has stopped.
     pub(crate) fn end_replacements(&mut self, stopped: &ResourceSpec) {
         let is_removed = self.resources.get(&stopped.id).is_none_or(|resource| !resource.in_model);
@@ -149,6 +174,9 @@ impl Executor {
             return;
         }
 
+        if self.resources.values().any(|resource| resource.is_replacement) {
+            self.invalidate_index();
+        }
         for resource in self.resources.values_mut() {
             // The result of a probe that began before this stop may be outdated when it arrives.
             resource.is_replacement &= is_service(stopped) && resource.is_running_action(OpAction::Probe);

@@ -207,6 +207,20 @@ fn check_converged(fixture: &ExecutorFixture) {
     );
 }
 
+/// Harm: a replacement starts beside a removed resource that only the probe of a new daemon has revealed.
+#[test]
+fn a_replacement_waits_for_a_removed_resource_that_a_probe_has_found() {
+    use ScenarioStep::*;
+    let mut steps = vec![Assign(1), Configure(1), Restart, Fail(237_782_745_967_794_971, 0), Finish(0)];
+    steps.push(Finish(595_161_709_123_782_582));
+    steps.extend(vec![Finish(0); 5]);
+
+    let mut fixture = ExecutorFixture::probed(&TEST_GROUPS);
+    steps.iter().for_each(|step| apply_step(&mut fixture, step));
+    recover_from_faults(&mut fixture);
+    check_converged(&fixture);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 

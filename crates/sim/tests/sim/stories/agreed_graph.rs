@@ -48,3 +48,23 @@ fn a_dependent_resource_waits_for_a_fresh_report_when_quorum_returns() {
         assert_eq!(world.site.running_on(&"disk".into()).len(), 1, "seed {seed}");
     }
 }
+
+/// Harm: a file server stops under an application on another node, because the edit that moves it also removes the application.
+#[test]
+fn a_predecessor_waits_for_a_removed_dependent_on_another_node() {
+    for meta in ["", "meta stateless=true"] {
+        let disk = "primitive disk ocf:heartbeat:Dummy\n";
+        let web =
+            format!("primitive web ocf:heartbeat:Dummy {meta}\nlocation m web 100: a\norder o Mandatory: disk web\n");
+        let mut layout = layout(&format!("{disk}{web}location l disk 100: b\n"), 3);
+        let after = layout.add_crm(&format!("{disk}location l disk -inf: b\n"));
+        let mut world = Simulator::with_healthy_cluster(layout, 1, None);
+        world.run(ms(3000));
+        assert_eq!(["disk", "web"].map(|id| world.site.running_on(&id.into())), [[1], [0]]);
+
+        (0..3).for_each(|node| world.act(&Act::Reload(node, after)));
+        let stops_disk = |site: &Site| site.hosts[1].ops.values().any(|op| op.action == OpAction::Stop);
+        assert!(world.run_until(world.site.now + ms(5000), stops_disk), "{meta}");
+        assert_eq!(world.site.running_on(&"web".into()), [0; 0], "{meta}");
+    }
+}

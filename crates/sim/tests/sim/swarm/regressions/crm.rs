@@ -50,6 +50,9 @@ fn without_features(mut plan: CrmPlan) -> CrmPlan {
 }
 
 const AS_DRAWN: &[(u64, &str)] = &[
+    (6_100_001_131, "a resource stops before its removed dependent on another node"),
+    (6_100_001_767, "a stop overlaps a start that is ordered before it, and that a second primary would only delay"),
+    (5_400_000_752, "an unrelated resource moves to even out the load while a primary is failing"),
     (5_400_001_166, "a resource moves to a better node, against its colocation with one that has become unmanaged"),
     (5_400_002_451, "the restart of a limited clone's only primary begins to move it, because its score is missing"),
     (4, "adopting two primaries demotes one and promotes it again"),
