@@ -7,6 +7,7 @@ use hearth_lab::{
     Client, Cluster, ConfigFiles, HelperCommand, Lab, Observer, Ownership, Programs, StallMeter, Verdict, check_limit,
     millis, now, wait_until,
 };
+use nix::sys::statvfs::{FsFlags, statvfs};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -37,6 +38,18 @@ fn find_hearthd(hearth: &Path) -> anyhow::Result<PathBuf> {
     found.with_context(|| {
         format!("hearthd is not installed: it was not found next to {}, in /usr/sbin or in PATH", hearth.display())
     })
+}
+
+/// Returns the directory for the disks of the nodes. It is in memory if possible. Otherwise the nodes share the disk of this
+/// machine, where a sync can take longer than the demo's deadtime, for example just after a build.
+fn disk_directory() -> PathBuf {
+    const MEMORY: &str = "/dev/shm";
+    const REQUIRED_BYTES: u64 = 256 << 20;
+    let is_usable = statvfs(MEMORY).is_ok_and(|memory| {
+        !memory.flags().intersects(FsFlags::ST_NOEXEC | FsFlags::ST_RDONLY)
+            && u128::from(memory.blocks_available()) * u128::from(memory.fragment_size()) >= u128::from(REQUIRED_BYTES)
+    });
+    if is_usable { MEMORY.into() } else { std::env::temp_dir() }
 }
 
 /// The cluster of the demo, with the client and the observer that measure it.
@@ -80,7 +93,7 @@ impl DemoCluster {
         let mut files =
             ConfigFiles { haresources: format!("{ALDER} {SERVICE_IP}/24/eth0 web\n"), ..ConfigFiles::default() };
         files.scripts.push(("web".into(), Cluster::service_script(&programs.helper, UDP_PORT, HTTP_PORT)));
-        let cluster = Cluster::new(&programs, &std::env::temp_dir(), &[ALDER, BIRCH], &files)?;
+        let cluster = Cluster::new(&programs, &disk_directory(), &[ALDER, BIRCH], &files)?;
 
         let service = SocketAddrV4::new(SERVICE_IP, UDP_PORT);
         let client = Client::start(cluster.lab.client(), service, 2 * MILLISECOND_NS)?;
@@ -232,8 +245,8 @@ impl DemoCluster {
             (now() - unsettled_at > 500 * MILLISECOND_NS).then_some(())
         });
 
-        let text = || format!("the two nodes did not rejoin within {} s: {last_summary}", SCENARIO_TIMEOUT.as_secs());
-        settled.with_context(text)
+        let seconds = SCENARIO_TIMEOUT.as_secs();
+        settled.with_context(|| format!("the cluster did not settle on {owner} within {seconds} s: {last_summary}"))
     }
 
     /// Returns the owner's explanation of why the service is running there.
