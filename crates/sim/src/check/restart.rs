@@ -134,7 +134,8 @@ impl NeedlessRestartChecker {
                 *known = groups.cloned().collect();
             }
 
-            let is_renewed = site.hosts[node].is_responsive() && (site.is_pair() || has_majority(site, node));
+            let needs_no_peer = site.is_pair() && !has_dropped_tiebreaker(site, node);
+            let is_renewed = site.hosts[node].is_responsive() && (needs_no_peer || has_majority(site, node));
             // A gap is also measured when it ends, because nothing is sampled while all nodes are frozen.
             let since = match is_renewed {
                 true => self.unrenewed_since.remove(&node).filter(|_| !is_sole_voter(site, node)),
@@ -203,6 +204,12 @@ fn cluster_state_of(site: &Site, node: usize) -> Option<&ClusterState> {
 /// Returns true if the node is the only voter, and so has no lease that could expire.
 pub(super) fn is_sole_voter(site: &Site, node: usize) -> bool {
     cluster_state_of(site, node).is_some_and(|state| state.voters.len() == 1)
+}
+
+/// Returns true if the node has removed its tiebreaker to list a third node, while its peer still relies on that tiebreaker.
+fn has_dropped_tiebreaker(site: &Site, node: usize) -> bool {
+    let lists_pair = |node: usize| site.hosts[node].node_list.len() == 2;
+    (site.layout.tiebreaker || site.layout.tiebreaker_disk) && !lists_pair(node) && site.nodes().any(lists_pair)
 }
 
 fn has_majority(site: &Site, node: usize) -> bool {

@@ -352,3 +352,17 @@ fn a_frozen_owner_is_unreachable_if_no_link_carries_both_directions() {
          run 937548us",
     );
 }
+
+#[test]
+fn a_node_that_has_removed_its_tiebreaker_depends_on_the_peer_that_still_has_one() {
+    assert_passes(
+        6_200_006_730,
+        "start a
+         start b
+         run 156250us
+         list a a b c
+         run 2945700us
+         kill b
+         run 1036270us",
+    );
+}
