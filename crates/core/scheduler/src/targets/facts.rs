@@ -43,8 +43,8 @@ pub(crate) struct PlacementContext<'a> {
     pub(super) assumptions: PlacementAssumptions,
     /// The clones that keep their present promotions, because some of their promotion scores are still missing.
     pub(super) undecided_clones: &'a [usize],
-    /// True while a promotable clone is recovering from a failure. Its outcome decides the load of the nodes.
-    pub(super) is_recovering: bool,
+    /// True while the load of the nodes depends on a promotable clone that is starting or recovering from a failure.
+    pub(super) suspends_balancing: bool,
 }
 
 /// The ways in which one placement deviates from the cluster state. Top-level resources are identified by their indices
@@ -67,6 +67,8 @@ pub(crate) struct PlacementExceptions {
     /// The top-level resources that must leave a node because a colocated dependent has failed there, each with that
     /// node.
     pub(super) evicted_units: Vec<(usize, usize)>,
+    /// The top-level resources that must not follow a restricted one, each with the nodes that it may use.
+    pub(super) pinned_units: Vec<(usize, Vec<usize>)>,
 }
 
 impl<'a> PlacementContext<'a> {
@@ -78,11 +80,11 @@ impl<'a> PlacementContext<'a> {
             positions: Vec::new(),
             assumptions: PlacementAssumptions::default(),
             undecided_clones: &[],
-            is_recovering: false,
+            suspends_balancing: false,
         };
         PlacementContext {
             positions: context.model.units.iter().map(|unit| context.current_occupancy(unit)).collect(),
-            is_recovering: context.model.units.iter().any(|unit| context.is_promotable_recovering(unit)),
+            suspends_balancing: context.model.units.iter().any(|unit| context.is_promotable_recovering(unit)),
             ..context
         }
     }
@@ -176,11 +178,7 @@ impl<'a> PlacementContext<'a> {
             let others = (0..state.node_order.len()).filter(|node| is_restarting && !nodes.contains(node));
             others.for_each(|node| engine.exclude_node(*index, node));
         }
-        for (unit, nodes) in &self.assumptions.pinned_units {
-            (0..state.node_order.len())
-                .filter(|node_index| !nodes.contains(node_index))
-                .for_each(|node_index| engine.exclude_node(*unit, node_index));
-        }
+        self.pin_units(&mut engine, &self.assumptions.pinned_units);
 
         let units = self.model.units.iter().zip(&self.positions).enumerate();
         let units =
@@ -208,6 +206,14 @@ impl<'a> PlacementContext<'a> {
 
         state.overrides.disabled.keys().for_each(|name| engine.disable_resource(name));
         engine
+    }
+
+    fn pin_units(&self, engine: &mut ScoringEngine<'_>, pins: &[(usize, Vec<usize>)]) {
+        for (unit, nodes) in pins {
+            (0..self.cluster_state.node_order.len())
+                .filter(|node_index| !nodes.contains(node_index))
+                .for_each(|node_index| engine.exclude_node(*unit, node_index));
+        }
     }
 
     fn set_stalled_instances(&self, engine: &mut ScoringEngine<'_>) {
@@ -254,6 +260,7 @@ impl<'a> PlacementContext<'a> {
             engine.ban_resource(&self.model.units[*unit].members[0].id.text, *node_index)
         });
         exceptions.restrictions.iter().for_each(|restriction| restriction.apply(&mut engine));
+        self.pin_units(&mut engine, &exceptions.pinned_units);
         engine
     }
 
@@ -322,7 +329,7 @@ impl<'a> PlacementContext<'a> {
                 true => obstacle.as_ref().is_some_and(|obstacle| obstacle.eviction.is_none()),
                 false => awaits_fence(state, node),
             };
-            if is_load_changing || self.is_recovering {
+            if is_load_changing || self.suspends_balancing {
                 engine.suspend_balancing();
             }
         }

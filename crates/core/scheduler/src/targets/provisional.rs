@@ -17,7 +17,8 @@ use hearth_types::{GroupId, NodeName, ResourceId, ResourceSpec};
 
 impl PlacementContext<'_> {
     /// Returns targets that keep the present promotions of the clones with starting instances, if they stop only part of
-    /// what `scored` stops. `pending` is the transition to `scored`, and `earlier` is that of the previous plan.
+    /// what `scored` stops. If they stop something else, the targets only postpone the moves that even out the load. `pending` is
+    /// the transition to `scored`, and `earlier` is that of the previous plan.
     pub(super) fn provisional_targets(
         &self,
         (scored, pending): &(Targets, Option<PlacementTransition>),
@@ -28,10 +29,12 @@ impl PlacementContext<'_> {
             |unit: &usize| !displaced.is_empty() && self.unstarted_members(&units[*unit], scored).next().is_some();
         let mut undecided: Vec<usize> = (0..units.len()).filter(is_incomplete).collect();
 
+        let mut keeps_promotions = true;
         while !undecided.is_empty() {
-            let context = PlacementContext { undecided_clones: &undecided, ..self.clone() };
+            let undecided_clones = if keeps_promotions { &undecided[..] } else { &[] };
+            let context = PlacementContext { undecided_clones, suspends_balancing: true, ..self.clone() };
             let (mut targets, transition) = context.targets(earlier);
-            undecided.iter().for_each(|unit| self.withhold_unscored_roles(&units[*unit], &mut targets));
+            undecided_clones.iter().for_each(|unit| self.withhold_unscored_roles(&units[*unit], &mut targets));
             // A move in progress may be the reason why the instances are restarting. If it were cancelled, it would begin again
             // as soon as they are running.
             let cancels_move = earlier.zip(pending.as_ref()).is_some_and(|(earlier, pending)| {
@@ -39,7 +42,11 @@ impl PlacementContext<'_> {
                 !(&earlier.departures(&self.positions) & &pending.departures(&self.positions)).is_subset(&remaining)
             });
             let still_displaced = self.displaced_groups(&targets);
-            if cancels_move || still_displaced == displaced || !still_displaced.is_subset(&displaced) {
+            let is_harmful = cancels_move || !still_displaced.is_subset(&displaced);
+            if is_harmful && core::mem::take(&mut keeps_promotions) {
+                continue;
+            }
+            if is_harmful || still_displaced == displaced {
                 return None;
             }
 
@@ -53,7 +60,7 @@ impl PlacementContext<'_> {
             }
 
             let mut targets = Arc::unwrap_or_clone(targets);
-            for (unit, instance) in awaited {
+            for (unit, instance) in awaited.into_iter().filter(|_| keeps_promotions) {
                 for role in self.promoted_roles(&units[unit]) {
                     targets.entry(role).and_modify(|target| target.awaited_instance = Some(instance.clone()));
                 }

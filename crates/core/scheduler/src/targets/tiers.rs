@@ -50,27 +50,73 @@ impl PlacementContext<'_> {
         unrestricted: Vec<UnitPlacement>,
     ) -> Vec<UnitPlacement> {
         exceptions.restrictions = self.tier_restrictions();
+        if !exceptions.restrictions.iter().any(|restriction| restriction.is_violated_by(&unrestricted)) {
+            return unrestricted;
+        }
+
+        // A restriction that was opened only on suspicion is restored if that stops nothing.
+        let mut suspects = Vec::new();
+        let mut placements = self.open_tiers(exceptions, &unrestricted, &mut suspects);
+        for suspect in suspects.into_iter().rev() {
+            let mut attempt = exceptions.clone();
+            attempt.restrictions.retain(|other| other.subjects != suspect.subjects);
+            attempt.restrictions.push(suspect);
+            let stricter = self.build_engine(&attempt).place();
+            if self.reduced_units(&attempt.restrictions, &unrestricted, &stricter).is_empty() {
+                (*exceptions, placements) = (attempt, stricter);
+            }
+        }
+        placements
+    }
+
+    /// Returns the top-level resources that lose something in `placements`, compared with `unrestricted`.
+    fn reduced_units(
+        &self,
+        restrictions: &[TierRestriction],
+        unrestricted: &[UnitPlacement],
+        placements: &[UnitPlacement],
+    ) -> BTreeSet<usize> {
+        let mut reduced: BTreeSet<usize> = units_running_less(unrestricted, placements).collect();
+        let is_requested = |it: &TierRestriction| it.lowest_tier.is_requested() && it.is_violated_by(unrestricted);
+        if !restrictions.iter().any(is_requested) {
+            reduced.extend(&self.stranded_units(placements) - &self.stranded_units(unrestricted));
+        }
+        reduced
+    }
+
+    /// Opens lower tiers until everything in `unrestricted` runs, and returns that placement. Adds to `suspects` the earlier form
+    /// of each restriction that was blamed for another resource.
+    fn open_tiers(
+        &self,
+        exceptions: &mut PlacementExceptions,
+        unrestricted: &[UnitPlacement],
+        suspects: &mut Vec<TierRestriction>,
+    ) -> Vec<UnitPlacement> {
         let mut related = None;
         loop {
             let restrictions = &exceptions.restrictions;
             let violated: Vec<usize> =
-                (0..restrictions.len()).filter(|index| restrictions[*index].is_violated_by(&unrestricted)).collect();
-            let Some(last) = violated.last() else { return unrestricted };
+                (0..restrictions.len()).filter(|index| restrictions[*index].is_violated_by(unrestricted)).collect();
+            let Some(last) = violated.last() else { return unrestricted.to_vec() };
             let placements = self.build_engine(exceptions).place();
 
             // Blame the restrictions of the resources that now run less, and first those of the predecessors. If they have none,
             // blame that of a resource to which a constraint ties them. Otherwise the cause is a node's capacity, and the last
             // violated restriction is blamed.
-            let mut reduced: BTreeSet<usize> = units_running_less(&unrestricted, &placements).collect();
-            if !violated.iter().any(|index| restrictions[*index].lowest_tier.is_requested()) {
-                reduced.extend(&self.stranded_units(&placements) - &self.stranded_units(&unrestricted));
-            }
+            let reduced = self.reduced_units(restrictions, unrestricted, &placements);
             let own_restriction = |unit: &usize| {
                 violated.iter().find(|index| restrictions[**index].subjects.iter().any(|subject| subject.unit == *unit))
             };
             let roots = self.without_dependents(&reduced);
             let blamed = if roots.iter().any(|unit| own_restriction(unit).is_some()) { &roots } else { &reduced };
             let mut too_strict: BTreeSet<usize> = blamed.iter().filter_map(own_restriction).copied().collect();
+            // A resource may run less only because it has followed a restricted one, which it merely prefers.
+            let pins = reduced.iter().map(|unit| (*unit, unrestricted[*unit].nodes.clone()));
+            let pins: Vec<_> = pins.filter(|pin| !exceptions.pinned_units.contains(pin)).collect();
+            if too_strict.is_empty() && !pins.is_empty() {
+                exceptions.pinned_units.extend(pins);
+                continue;
+            }
             if too_strict.is_empty() {
                 for unit in reduced {
                     let related = related.get_or_insert_with(|| self.related_units());
@@ -78,11 +124,13 @@ impl PlacementContext<'_> {
                         |index: &&usize| related.find(restrictions[**index].subjects[0].unit) == related.find(unit);
                     too_strict.insert(*violated.iter().rfind(is_tied).unwrap_or(last));
                 }
+                suspects.extend(too_strict.iter().map(|index| restrictions[*index].clone()));
             }
 
             if too_strict.is_empty() {
                 return placements;
             }
+            exceptions.pinned_units.clear();
             for index in too_strict.into_iter().rev() {
                 if !exceptions.restrictions[index].open_next_tier() {
                     exceptions.restrictions.remove(index);
