@@ -116,6 +116,7 @@ impl JournalChecker {
             || self.activity.postponed_restarts.remove(instance)
             || !state.broken_edges.is_empty()
             || self.design.must_leave_node(name, node)
+            || self.awaits_primary_after_outage(name)
             || self.down_nodes.contains(&node)
             || self.isolated_nodes.contains(&node);
 
@@ -125,6 +126,18 @@ impl JournalChecker {
             is_required,
             is_cleanup: !state.is_active(),
         });
+    }
+
+    /// Returns true if a primitive must run with a resource that depends on a primary, and the primaries that an outage has
+    /// stopped are still restarting.
+    fn awaits_primary_after_outage(&self, name: &str) -> bool {
+        let is_promoted = |instance: &Instance| instance.role == Role::Promoted;
+        let mut colocations =
+            self.design.primitive(name).into_iter().flat_map(|(unit, _)| self.design.colocations(unit));
+        self.activity.follows_outage
+            && !self.states.keys().any(is_promoted)
+            && !self.activity.starts.iter().any(|(_, started)| is_promoted(started))
+            && colocations.any(|(score, with)| score == Score::Always && self.design.is_tied_to_promotion(with))
     }
 
     /// Returns the instances that are older than a mandatory predecessor, and whose restart an unmanaged dependent is preventing.

@@ -50,6 +50,14 @@ fn without_features(mut plan: CrmPlan) -> CrmPlan {
 }
 
 const AS_DRAWN: &[(u64, &str)] = &[
+    (6_500_009_403, "the checker does not know that a primary which an outage has stopped is restarting"),
+    (
+        6_500_007_080,
+        "a primary leaves the only node with ping nodes, because two other resources compete for that node",
+    ),
+    (6_500_001_151, "a resource moves to even out the load while a second primary is starting, and then returns"),
+    (6_500_001_175, "the same happens when the node of that primary returns from a power loss"),
+    (6_500_000_298, "a group stays on a node without ping nodes, because a primary would follow it and lose its role"),
     (6_100_001_131, "a resource stops before its removed dependent on another node"),
     (6_100_001_767, "a stop overlaps a start that is ordered before it, and that a second primary would only delay"),
     (5_400_000_752, "an unrelated resource moves to even out the load while a primary is failing"),
