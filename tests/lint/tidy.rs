@@ -425,6 +425,28 @@ fn markdown_links_are_valid() {
     assert_no_violations(violations);
 }
 
+/// Harm: a checker keeps excusing a violation after the manual has stopped telling operators about it.
+#[test]
+fn every_excuse_quotes_the_manual() {
+    let words = |markdown: String| {
+        let parts = markdown.split("](").enumerate();
+        let text: String =
+            parts.map(|(at, part)| part.split_once(')').filter(|_| at > 0).map_or(part, |it| it.1)).collect();
+        text.replace("**", "").replace('[', "").split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    let pages = files().into_iter().filter(|path| path.starts_with("docs/") && !path.starts_with("docs/internals/"));
+    let manual: String = pages.filter(|path| path.ends_with(".md")).map(|path| words(read(&path))).collect();
+
+    let page = read("tests/README.md");
+    let section = page.split("\n### ").find(|section| section.starts_with("Excuses")).expect("the table of excuses");
+    let cells = section.lines().filter_map(|row| row.strip_suffix(" |")?.rsplit(" | ").next());
+    let quotations = cells.filter_map(|cell| Some(cell.split_once('"')?.1.rsplit_once('"')?.0));
+    let quotations: Vec<&str> = quotations.flat_map(|text| text.split("\"; \"")).collect();
+    assert!(quotations.len() > 20, "too few quotations were found");
+    let missing = quotations.into_iter().filter(|text| !manual.contains(text));
+    assert_no_violations(missing.map(|text| format!("tests/README.md: the manual lacks \"{text}\"")).collect());
+}
+
 /// Harm: a page is missing from the site that `./run book` builds, and links to it are broken there.
 #[test]
 fn the_book_lists_every_page() {
