@@ -17,7 +17,7 @@ use crate::{ClusterState, Entry, MaintenanceRequest, MaintenanceSubject, Overrid
 pub enum PersistentCommand {
     /// Puts the cluster, a node or a group into maintenance mode (`hearth maintenance on`).
     Maintenance(MaintenanceSubject),
-    /// Puts a node into standby (`hearth node standby`).
+    /// Puts a node into standby (`hearth node drain`).
     Standby(NodeName),
     /// Keeps the resource with this [`hearth_types::ResourceSpec::primitive`] name stopped (`hearth resource stop`).
     Stop(String),

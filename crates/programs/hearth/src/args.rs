@@ -214,7 +214,7 @@ pub(crate) enum Command {
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
     /// Drain a node: move everything off it and keep it empty, also after a reboot, until `hearth node online`
-    #[command(visible_alias = "drain")]
+    #[command(name = "drain", visible_alias = "standby")]
     Standby(crate::commands::NodeStandbyOptions),
     /// Let a drained node run resources again
     Online {

@@ -32,7 +32,7 @@ use std::time::Instant;
 
 /// Runs the scenarios whose names contain one of `filters`, or all of them if there is no filter.
 ///
-/// Some words select a fixed set: `short` the two scenarios that run before each commit, `lvs` virtual servers, `links`
+/// Some words select a fixed set: `short` the two scenarios of `./run test-core`, `lvs` virtual servers, `links`
 /// a bond, `disks` disks, and `beside` the comparison with keepalived. The scenarios on Debian guests, `nfs` and
 /// `storage [SCENARIO]...`, run only when they are named, as do `kernels [SERIES]...` and `mixed`. `HEARTH_VM_KERNEL`
 /// selects another kernel series for the amd64 guests.

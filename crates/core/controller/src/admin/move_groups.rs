@@ -43,7 +43,7 @@ pub(crate) fn resolve_move(
 
     let group = resolve_name(cluster, state, name)?.group();
     if group.is_instance() && !group.resources[0].is_numbered() {
-        let help = "to keep a clone off a node, add a location with -inf, or run `hearth node standby NODE`";
+        let help = "to keep a clone off a node, add a location with -inf, or run `hearth node drain NODE`";
         return Err(refused(format!("{name} has one instance for each node, so it cannot move"), Some(help), false));
     }
 

@@ -1,4 +1,4 @@
-//! `hearth node standby` and `online`, and `hearth resource stop`, `start` and `restart`.
+//! `hearth node drain` and `online`, and `hearth resource stop`, `start` and `restart`.
 
 use crate::admin::maintenance::refused_by_maintenance;
 use crate::admin::versions::require_history_version;
@@ -31,7 +31,7 @@ fn nothing_to_do<T>(reason: &str) -> Result<T, Reply> {
     Err(Reply::Done { text: format!("Nothing to do: {reason}."), took_ms: 0, notes: Vec::new() })
 }
 
-/// Validates `hearth node standby` or `online`.
+/// Validates `hearth node drain` or `online`.
 pub(crate) fn standby_command(
     (dc, cluster): (&Dc, &Cluster),
     state: &ClusterState,

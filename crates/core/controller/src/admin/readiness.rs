@@ -27,7 +27,7 @@ pub(super) fn check_destinations(dc: &Dc, cluster: &Cluster, entry: &Entry, grou
         if let Some(risk @ Risk::Unready { .. }) = node.and_then(|node| readiness_risk(state, group, &node)) {
             let reason = format!("{} was not moved: {}", cluster.config().group_label(&group.id), risk.reason(owner));
             let help = format!(
-                "fix that, and run `hearth drill --dry-run`; or try anyway with `hearth node standby {owner} --force`"
+                "fix that, and run `hearth drill --dry-run`; or try anyway with `hearth node drain {owner} --force`"
             );
             return Err(refused(reason, Some(&help), false));
         }

@@ -71,7 +71,7 @@ pub(crate) fn resolve_name<'a>(
         }
         None if state.nodes.contains_key(&NodeName::new(name)) => {
             let help = format!(
-                "`hearth move --from {name}` moves its groups away; `hearth node standby {name}` also keeps it empty"
+                "`hearth move --from {name}` moves its groups away; `hearth node drain {name}` also keeps it empty"
             );
             Err(refused(format!("`{name}` is a node, not a group or resource"), Some(&help), false))
         }

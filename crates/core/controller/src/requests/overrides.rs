@@ -155,7 +155,7 @@ pub(super) fn absent_peer_note(cluster: &Cluster, state: &ClusterState, change: 
     matches!(state.nodes.get(&peer)?.member, MemberState::Lost | MemberState::NeverJoined).then(|| {
         format!(
             "{peer} is offline, and this command will also apply there when the nodes meet. To stop only the copy on {local}, run \
-             `hearth node standby {local} --force`, and then undo this command with `hearth resource start`"
+             `hearth node drain {local} --force`, and then undo this command with `hearth resource start`"
         )
     })
 }
