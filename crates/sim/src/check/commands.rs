@@ -121,6 +121,7 @@ impl CommandChecker {
             Request::NodeStandby { node: target, on: true, wait: true, .. } => {
                 let Some(target) = node(target) else { return };
                 // Commands that overlap may take effect in either order.
+                self.set_online_at.remove(&target);
                 let overlapping = site
                     .commands
                     .values()

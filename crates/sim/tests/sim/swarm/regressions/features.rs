@@ -246,3 +246,8 @@ fn an_epoch_that_a_node_reported_earlier_does_not_undo_its_confirmation() {
 fn one_of_two_overlapping_drains_may_be_undone_during_a_split() {
     assert_passes(&draw_run(5_100_004_648, None));
 }
+
+#[test]
+fn a_drain_that_a_frozen_node_confirms_late_may_follow_the_opposite_command() {
+    assert_passes(&draw_run(6_600_018_579, None));
+}
