@@ -29,8 +29,8 @@ impl Solver<'_> {
 
     /// Adds a wait that only delays an action. The delays of all stops must be added before those of the starts.
     ///
-    /// Where a stop waits for a start, a cycle is broken at the delay of one start by another. The delayed start may have begun
-    /// before the other became pending, and only its own node knows that.
+    /// A cycle is broken first at a start that another start only delays. The delayed start may have begun before the other
+    /// became pending, and only its own node knows that. A stop that is ordered after it must therefore keep waiting.
     pub(crate) fn add_delay(&mut self, action: ActionRef, wait: Wait) {
         if is_between_starts(action, &wait) && !self.breakable_waits.is_empty() {
             self.breakable_waits.push((action, wait));

@@ -51,7 +51,7 @@ impl Executor {
     pub(crate) fn update_specs(&mut self, state: &ClusterState) {
         let former_positions = self.former_positions(state);
         let was_configured = |id: &ResourceId| self.resources.get(id).is_some_and(|resource| resource.in_model);
-        let has_other_resources = !state.model.resources().all(|(_, spec)| was_configured(&spec.id))
+        let adds_or_removes_resources = !state.model.resources().all(|(_, spec)| was_configured(&spec.id))
             || self.resources.iter().any(|(id, resource)| resource.in_model && state.model.resource(id).is_none());
 
         self.resources.values_mut().for_each(|resource| resource.in_model = false);
@@ -71,7 +71,7 @@ impl Executor {
             }
         }
 
-        if has_other_resources {
+        if adds_or_removes_resources {
             self.mark_replacements(state, &added);
         }
 

@@ -8,6 +8,7 @@ use hearth_lab::{
     millis, now, wait_until,
 };
 use nix::sys::statvfs::{FsFlags, statvfs};
+use nix::unistd::{AccessFlags, access};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -46,7 +47,8 @@ fn disk_directory() -> PathBuf {
     const MEMORY: &str = "/dev/shm";
     const REQUIRED_BYTES: u64 = 256 << 20;
     let is_usable = statvfs(MEMORY).is_ok_and(|memory| {
-        !memory.flags().intersects(FsFlags::ST_NOEXEC | FsFlags::ST_RDONLY)
+        access(MEMORY, AccessFlags::W_OK).is_ok()
+            && !memory.flags().contains(FsFlags::ST_NOEXEC)
             && u128::from(memory.blocks_available()) * u128::from(memory.fragment_size()) >= u128::from(REQUIRED_BYTES)
     });
     if is_usable { MEMORY.into() } else { std::env::temp_dir() }
