@@ -120,8 +120,10 @@ impl CommandChecker {
             }
             Request::NodeStandby { node: target, on: true, wait: true, .. } => {
                 let Some(target) = node(target) else { return };
-                // Commands that overlap may take effect in either order.
-                self.set_online_at.remove(&target);
+                // Commands that overlap may take effect in either order. This one came last if it is still in effect.
+                if state.overrides.standby.contains_key(&site.layout.names[target]) {
+                    self.set_online_at.remove(&target);
+                }
                 let overlapping = site
                     .commands
                     .values()
