@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::ClusterState;
-use hearth_model::graph::Graph;
+use hearth_model::graph::{Graph, Vertex};
 use hearth_types::{GroupId, Incarnation, NodeName, ResourceId, ResourceSpec};
 
 use crate::changes::is_same_definition;
@@ -17,7 +17,7 @@ impl Executor {
     /// would change nothing.
     pub fn has_graph(&self, graph: &Graph, digest: u64) -> bool {
         let (configured_digest, configured, _) = &self.configured_graph;
-        configured == graph && (*configured_digest == digest || (graph.is_empty() && self.graph.is_empty()))
+        configured == graph && (*configured_digest == digest || (graph.is_empty() && self.latest_graph().is_empty()))
     }
 
     /// Returns the node context that the executor received last.
@@ -30,19 +30,35 @@ impl Executor {
         self.peers.as_ref()
     }
 
+    /// Takes over the list of resources that the previous daemon has started, and their stop order.
+    pub(crate) fn inherit_resources(&mut self, started: Vec<StartedResource>) {
+        self.inherited_graph = Graph::from_stop_edges(started.iter().flat_map(|resource| {
+            resource.stop_edges.iter().map(|edge| (Vertex::from_spec(&resource.spec), edge.clone()))
+        }));
+        self.adoptable_resources = started.into_iter().map(|resource| (resource.spec.id.clone(), resource)).collect();
+        self.invalidate_index();
+    }
+
+    /// Returns the active graph, or the previous daemon's stop order if no graph is active yet.
+    pub(crate) fn latest_graph(&self) -> &Graph {
+        if self.graph.is_empty() { &self.inherited_graph } else { &self.graph }
+    }
+
     /// Activates the ordering graph from this node's files if it has the digest of the cluster state. Returns true if this
     /// call activated it.
     pub(crate) fn activate_graph(&mut self, state: &ClusterState) -> bool {
-        let (configured_digest, graph, is_active) = &mut self.configured_graph;
-        if *is_active || *configured_digest != state.digest || (graph.is_empty() && self.graph.is_empty()) {
+        let ((configured_digest, graph, is_active), previous) = (&self.configured_graph, self.latest_graph());
+        if *is_active || *configured_digest != state.digest || (graph.is_empty() && previous.is_empty()) {
             return false;
         }
-        *is_active = true;
         let held = self.resources.values().filter(|resource| resource.may_be_active());
+        let unprobed = self.adoptable_resources.values().map(|resource| &resource.spec);
         // A local stop may have to wait for a removed resource on another node.
-        let active = held.map(|resource| &*resource.spec).chain(state.orphaned_resources.values());
+        let active = held.map(|resource| &*resource.spec).chain(unprobed).chain(state.orphaned_resources.values());
         let active: BTreeSet<&str> = active.map(ResourceSpec::primitive).collect();
-        self.graph = graph.with_orphans_of(&self.graph, |name| active.contains(name));
+        self.graph = graph.with_orphans_of(previous, |name| active.contains(name));
+        self.inherited_graph = Graph::default();
+        self.configured_graph.2 = true;
         true
     }
 

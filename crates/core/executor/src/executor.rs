@@ -41,6 +41,9 @@ pub struct Executor {
     /// The ordering graph that the executor currently uses.
     #[serde(default, skip_serializing_if = "Graph::is_empty")]
     pub(crate) graph: Graph,
+    /// The stop order that the previous daemon has saved, until the first graph is activated.
+    #[serde(default, skip_serializing_if = "Graph::is_empty")]
+    pub(crate) inherited_graph: Graph,
     /// The ordering graph from this node's files, as a tuple: the digest of the resources, the graph, and whether it
     /// has been activated.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -159,6 +162,7 @@ impl Executor {
             conflicting_addresses: BTreeMap::new(),
             addresses_being_adopted: BTreeSet::new(),
             adoptable_resources: BTreeMap::new(),
+            inherited_graph: Graph::default(),
             started_resources: StartedResourceList::default(),
             inherited_failures: BTreeMap::new(),
             open_failures: BTreeMap::new(),
@@ -299,11 +303,7 @@ impl Executor {
                     self.conflict_results.insert(resource, if is_unused { Ok(()) } else { Err(answered_by) });
                 }
             }
-            ExecutorInput::Started { adoptable: adoptable_resources } => {
-                self.adoptable_resources =
-                    adoptable_resources.into_iter().map(|local| (local.spec.id.clone(), local)).collect();
-                self.invalidate_index();
-            }
+            ExecutorInput::Started { adoptable } => self.inherit_resources(adoptable),
             ExecutorInput::InstancesNotified { resource, action } => {
                 self.on_notification_acknowledged(&resource, action)
             }

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_cib::{ClusterState, ReportKind};
-use hearth_model::graph::Graph;
+use hearth_model::graph::{Edge, Graph};
 use hearth_types::{
     AssignmentId, FailurePolicy, GroupId, Incarnation, NodeName, OpAction, OpId, OpRequest, OpResult, ResourceId,
     ResourceSpec, Timestamp,
@@ -126,6 +126,9 @@ pub struct StartedResource {
     /// For such a resource, the later members, without the removed ones that another of them lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_dependents: Vec<ResourceId>,
+    /// The actions that its stop waits for. They still apply if a change removes the resource at either end.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stop_edges: Vec<Edge>,
 }
 
 /// A resource failure that an operator must clear (`on_fail block` or `stop`). It is saved so that it survives a daemon

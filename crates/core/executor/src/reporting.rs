@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{MemberState, ReportKind, ResourceState};
-use hearth_model::graph::Action;
+use hearth_model::graph::{Action, Graph};
 use hearth_types::{OnStopFail, OpAction, ResourceId, ResourceSpec, Timestamp};
 
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
@@ -48,7 +48,8 @@ impl Executor {
     ) {
         let mut has_changed = false;
         for id in ids.iter().chain(&self.removed_ids) {
-            let current = self.resources.get(id).and_then(to_started_resource);
+            let current =
+                self.resources.get(id).and_then(|resource| to_started_resource(resource, self.latest_graph()));
             // The previous daemon's entry remains valid until the resource has been probed.
             let started = current.or_else(|| self.adoptable_resources.get(id).cloned());
             has_changed |= self.started_resources.set_entry(id, started);
@@ -313,12 +314,13 @@ impl Executor {
     }
 }
 
-/// Returns the saved form of a resource that is running or starting, with its group and position.
-fn to_started_resource(resource: &LocalResource) -> Option<StartedResource> {
+/// Returns the saved form of a resource that is running or starting, with its place in the stop order.
+fn to_started_resource(resource: &LocalResource, graph: &Graph) -> Option<StartedResource> {
     let is_start = |op: &&RunningOp| matches!(op.action, OpAction::Start | OpAction::MigrateFrom);
     let starting = resource.op.as_ref().filter(is_start).map(|op| &op.spec);
     let spec = ResourceSpec::clone(starting.or(resource.started_spec.as_ref())?);
     Some(StartedResource {
+        stop_edges: graph.edges(&spec).map(|edges| edges.stop.clone()).unwrap_or_default(),
         spec,
         group: Some(resource.group.clone()),
         position: resource.position,

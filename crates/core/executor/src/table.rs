@@ -225,6 +225,7 @@ impl ResourceHarness {
                     position: 0,
                     former_predecessor: None,
                     former_dependents: Vec::new(),
+                    stop_edges: Vec::new(),
                 }],
             });
         }

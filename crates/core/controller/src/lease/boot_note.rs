@@ -196,6 +196,7 @@ mod tests {
                 position: 0,
                 former_predecessor: None,
                 former_dependents: Vec::new(),
+                stop_edges: Vec::new(),
             });
             BootNote { started_resources: started.collect(), may_fence: true, ..BootNote::default() }
         };

@@ -206,6 +206,23 @@ fn removed_resources_stop_in_their_old_order_and_restart_nothing() {
     assert_eq!(finish_ops_sequentially(&mut fixture), ["stop one", "stop two"]);
 }
 
+/// The sample is the list of started resources that a daemon has saved for [`ORDER_CHAIN`].
+#[test]
+fn removed_resources_stop_in_their_old_order_after_a_restart_of_the_daemon() {
+    let mut fixture = running_with_graph(&["one", "two", "three"], ORDER_CHAIN);
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/started-orders.json");
+    let stored: Vec<_> = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+    assert_eq!(fixture.saved_started_resources, stored);
+
+    fixture.configure_model(resource_model(&["other"]));
+    fixture.restart_daemon();
+    let (remaining, _) = hearth_crm::read("primitive other Dummy");
+    fixture.handle(ExecutorInput::Graph { graph: hearth_model::graph::Graph::compile(&remaining), digest: 2 });
+    fixture.admit_local_node();
+    fixture.op_history.clear();
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop three", "stop one", "stop two"]);
+}
+
 #[test]
 fn files_that_differ_from_the_cluster_state_are_not_used() {
     let mut fixture = ExecutorFixture::with_running_groups(&["one", "two", "three"]);

@@ -320,6 +320,18 @@ impl Graph {
         self.0.nodes_in_maintenance.contains(node) || attribute.is_some_and(is_true)
     }
 
+    /// Returns a graph that has only these stop edges, each with the vertex that waits.
+    pub fn from_stop_edges(edges: impl IntoIterator<Item = (Vertex, Edge)>) -> Graph {
+        let mut compiled = CompiledGraph::default();
+        for (vertex, edge) in edges {
+            for name in [&vertex.resource, &edge.other.resource] {
+                compiled.resources.entry(name.clone()).or_default();
+            }
+            compiled.insert(&vertex, Action::Stop, edge);
+        }
+        Graph(Arc::new(compiled))
+    }
+
     /// Returns this graph, extended by the stop order of orphans, so that a removed resource still stops in order. An
     /// orphan is a resource that only `previous` defines and for which `is_active` returns true. An edge that would
     /// close a cycle is dropped.

@@ -1,6 +1,7 @@
 //! Constraints hold on nodes whose file or whose view of the other nodes is outdated.
 
 use crate::stories::crm_cluster::layout;
+use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::ms;
 use hearth_sim::{Act, Simulator, Site};
 use hearth_types::OpAction;
@@ -66,5 +67,36 @@ fn a_predecessor_waits_for_a_removed_dependent_on_another_node() {
         let stops_disk = |site: &Site| site.hosts[1].ops.values().any(|op| op.action == OpAction::Stop);
         assert!(world.run_until(world.site.now + ms(5000), stops_disk), "{meta}");
         assert_eq!(world.site.running_on(&"web".into()), [0; 0], "{meta}");
+    }
+}
+
+/// Harm: a daemon that restarts during an edit forgets the order of a removed resource, and stops a file server under it.
+#[test]
+fn the_order_of_a_removed_resource_survives_a_restart_of_the_daemon() {
+    let (disk, web) = ("primitive disk ocf:heartbeat:Dummy\n", "primitive web ocf:heartbeat:Dummy\n");
+    let other = "primitive other ocf:heartbeat:Dummy\n";
+    let stops = |node: usize, id: &'static str| {
+        move |site: &Site| {
+            site.hosts[node].ops.values().any(|op| op.action == OpAction::Stop && op.spec.id.as_str() == id)
+        }
+    };
+    for (web_node, name) in [(0, "a"), (1, "b")] {
+        for edited in [format!("{disk}location l disk -inf: b\n"), other.to_owned()] {
+            let constraints =
+                format!("location l disk 100: b\nlocation m web 100: {name}\norder o Mandatory: disk web\n");
+            let mut layout = layout(&format!("{disk}{web}{constraints}"), 3);
+            let after = layout.add_crm(&edited);
+            let mut world = Simulator::with_healthy_cluster(layout, 1, None);
+            world.run(ms(3000));
+            world.act(&Act::Agent { node: web_node, resource: "web".into(), fault: Some(AgentFault::Slow) });
+
+            (0..3).for_each(|node| world.act(&Act::Reload(node, after)));
+            assert!(world.run_until(world.site.now + ms(5000), stops(web_node, "web")));
+            world.act(&Act::Kill(1));
+            world.act(&Act::Start(1));
+
+            assert!(world.run_until(world.site.now + ms(5000), stops(1, "disk")), "web on {name}, {edited}");
+            assert_eq!(world.site.running_on(&"web".into()), [0; 0], "web on {name}, {edited}");
+        }
     }
 }
