@@ -34,6 +34,7 @@ impl PlacementContext<'_> {
             let undecided_clones = if keeps_promotions { &undecided[..] } else { &[] };
             let context = PlacementContext { undecided_clones, suspends_balancing: true, ..self.clone() };
             let (mut targets, transition) = context.targets(earlier);
+            self.withhold_speculative_starts(scored, &mut targets);
             undecided_clones.iter().for_each(|unit| self.withhold_unscored_roles(&units[*unit], &mut targets));
             // A move in progress may be the reason why the instances are restarting. If it were cancelled, it would begin again
             // as soon as they are running.
@@ -133,6 +134,15 @@ impl PlacementContext<'_> {
         let will_start = |id, node| actions.pending(id, node, Action::Start).is_some_and(|start| start.is_possible);
         let (group, ..) = self.unstarted_members(unit, targets).find(|(_, id, node)| will_start(id, node))?;
         Some(group.clone())
+    }
+
+    /// Removes the new nodes of the groups that could run only if a missing score appears. Such a start might have to be undone.
+    fn withhold_speculative_starts(&self, scored: &Targets, targets: &mut Targets) {
+        for (id, unplaced) in scored.iter().filter(|(_, target)| target.node.is_none()) {
+            if targets.get(id).is_some_and(|target| target.node_index != self.node_of(id)) {
+                targets.insert(id.clone(), unplaced.clone());
+            }
+        }
     }
 
     /// Suspends the roles whose instances have no score. Their nodes would otherwise promote them right after the start,

@@ -42,27 +42,45 @@ impl UnionFind {
 }
 
 impl PlacementContext<'_> {
-    /// Returns the placement in the best tiers under which everything in `unrestricted` still runs, and adds its
-    /// restrictions to `exceptions`.
+    /// Returns the placement in the best tiers under which everything runs that can, and adds its restrictions to `exceptions`.
     pub(super) fn place_by_tiers(
         &self,
         exceptions: &mut PlacementExceptions,
-        unrestricted: Vec<UnitPlacement>,
+        mut unrestricted: Vec<UnitPlacement>,
     ) -> Vec<UnitPlacement> {
-        exceptions.restrictions = self.tier_restrictions();
-        if !exceptions.restrictions.iter().any(|restriction| restriction.is_violated_by(&unrestricted)) {
-            return unrestricted;
-        }
+        loop {
+            (exceptions.restrictions, exceptions.pinned_units) = (self.tier_restrictions(), Vec::new());
+            if !exceptions.restrictions.iter().any(|restriction| restriction.is_violated_by(&unrestricted)) {
+                return unrestricted;
+            }
+            let placements = self.restrict_placement(exceptions, &unrestricted);
 
+            // The resources that leave a lower tier may make room there for one that could not run before.
+            let mut lenient = exceptions.clone();
+            lenient.restrictions.retain(|restriction| restriction.is_violated_by(&unrestricted));
+            unrestricted = self.build_engine(&lenient).place();
+            let runs_more = units_running_less(&unrestricted, &placements).next().is_some();
+            if !runs_more || !self.reduced_units(&lenient.restrictions, &placements, &unrestricted).is_empty() {
+                return placements;
+            }
+        }
+    }
+
+    /// Returns the placement under the restrictions in `exceptions`, which it relaxes until everything in `unrestricted` runs.
+    fn restrict_placement(
+        &self,
+        exceptions: &mut PlacementExceptions,
+        unrestricted: &[UnitPlacement],
+    ) -> Vec<UnitPlacement> {
         // A restriction that was opened only on suspicion is restored if that stops nothing.
         let mut suspects = Vec::new();
-        let mut placements = self.open_tiers(exceptions, &unrestricted, &mut suspects);
+        let mut placements = self.open_tiers(exceptions, unrestricted, &mut suspects);
         for suspect in suspects.into_iter().rev() {
             let mut attempt = exceptions.clone();
             attempt.restrictions.retain(|other| other.subjects != suspect.subjects);
             attempt.restrictions.push(suspect);
             let stricter = self.build_engine(&attempt).place();
-            if self.reduced_units(&attempt.restrictions, &unrestricted, &stricter).is_empty() {
+            if self.reduced_units(&attempt.restrictions, unrestricted, &stricter).is_empty() {
                 (*exceptions, placements) = (attempt, stricter);
             }
         }

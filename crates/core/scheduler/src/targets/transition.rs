@@ -27,17 +27,25 @@ impl PlacementTransition {
         units.filter(|(_, (now, to))| now.intersection(to) != **now).map(|(unit, _)| unit).collect()
     }
 
+    /// Returns the origin, in which each top-level resource that is not on the way to its destination has its position of `now`.
+    fn rebased_origin(&self, now: &[Occupancy]) -> Vec<Occupancy> {
+        let rebase = |((from, to), now): ((&Occupancy, &Occupancy), &Occupancy)| {
+            let staying = from.intersection(to);
+            let is_between = now.intersection(&staying) == staying
+                && now.intersection(from).count() + now.intersection(to).count() == now.count() + staying.count();
+            if is_between { from.clone() } else { now.clone() }
+        };
+        self.from.iter().zip(&self.to).zip(now).map(rebase).collect()
+    }
+
     /// Returns true if the positions `now` are between the origin and the destination, and have not reached the
     /// destination.
     fn passes_through(&self, now: &[Occupancy], nodes: usize) -> bool {
-        let is_between = |((from, to), now): ((&Occupancy, &Occupancy), &Occupancy)| {
-            let staying = from.intersection(to);
-            let is_valid = from.nodes.iter().chain(&from.promoted).all(|node| *node < nodes);
-            is_valid
-                && now.intersection(&staying) == staying
-                && now.intersection(from).count() + now.intersection(to).count() == now.count() + staying.count()
-        };
-        self.from.len() == now.len() && self.to != now && self.from.iter().zip(&self.to).zip(now).all(is_between)
+        let is_valid = |from: &Occupancy| from.nodes.iter().chain(&from.promoted).all(|node| *node < nodes);
+        self.from.len() == now.len()
+            && self.to != now
+            && self.from.iter().all(is_valid)
+            && self.rebased_origin(now) == self.from
     }
 }
 
@@ -55,23 +63,30 @@ impl PlacementContext<'_> {
 
         let mut revised = None;
         if let Some(earlier) = earlier.filter(|transition| transition.passes_through(&self.positions, nodes)) {
-            let recomputed = if first.positions == earlier.to { first.clone() } else { converge_from(&earlier.from) };
+            let mut recomputed =
+                if first.positions == earlier.to { first.clone() } else { converge_from(&earlier.from) };
             if recomputed.positions == earlier.to {
                 return (recomputed.placements, Some(earlier.clone()));
             }
-            let transition = PlacementTransition { from: earlier.from.clone(), to: recomputed.positions };
+            let mut transition = PlacementTransition { from: earlier.from.clone(), to: recomputed.positions.clone() };
+            // One resource whose move has become pointless must not cancel the moves of the others.
+            let from = transition.rebased_origin(&self.positions);
+            if from != transition.from {
+                recomputed = converge_from(&from);
+                transition = PlacementTransition { from, to: recomputed.positions };
+            }
             revised = transition.passes_through(&self.positions, nodes).then_some((recomputed.placements, transition));
         }
 
         // The destination of a promotable clone usually changes during its transition, when its promotion scores
-        // appear. Keep the revised transition if it preserves more of the moves so far, because a fresh placement could
-        // undo them again and again.
+        // appear. Keep the revised transition unless a fresh placement stops less, because that could undo the
+        // moves so far again and again.
         let Arrangement { placements, positions } = converge_from(&self.positions);
         let kept = |to: &[Occupancy]| {
             self.positions.iter().zip(to).map(|(now, to)| now.intersection(to).count()).sum::<usize>()
         };
         if let Some((placements, transition)) =
-            revised.filter(|(_, transition)| kept(&transition.to) > kept(&positions))
+            revised.filter(|(_, transition)| kept(&transition.to) >= kept(&positions))
         {
             return (placements, Some(transition));
         }

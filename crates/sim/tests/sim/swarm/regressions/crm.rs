@@ -50,6 +50,9 @@ fn without_features(mut plan: CrmPlan) -> CrmPlan {
 }
 
 const AS_DRAWN: &[(u64, &str)] = &[
+    (6_800_000_124, "a group stays down, although the group that it avoids has left the node without ping nodes"),
+    (6_800_000_245, "all moves are cancelled halfway, because one instance would now stay on its node"),
+    (6_800_000_343, "a resource starts beside a primary that is yet to move there, and is stopped again"),
     (6_500_009_403, "the checker does not know that a primary which an outage has stopped is restarting"),
     (
         6_500_007_080,
