@@ -102,15 +102,15 @@ impl JournalChecker {
         let is_permitted = |node: &usize| {
             let is_unstartable = self.unstartable.iter().any(|(name, other)| other == node && may_block(name));
             let fits = self.is_up(head, Role::Started, *node)
-                || is_unstartable
+                || (is_unstartable && self.is_allowed_on(unit, *node))
                 || self.could_run(unit, head, Role::Started, *node);
             self.design.permits_on_node(head, *node) && !self.down_nodes.contains(node) && fits
         };
         (0..self.design.nodes).filter(is_permitted).count().min(self.instance_limit(unit)).max(1)
     }
 
-    /// Returns the lowest `clone-max` of a resource and of those that it needs on its node.
-    fn instance_limit(&self, unit: &TopLevelResource) -> usize {
+    /// Returns the resources that a resource needs on its node.
+    fn local_requirements(&self, unit: &TopLevelResource) -> Vec<&TopLevelResource> {
         let interleaves = unit.clone.is_some_and(|clone| clone.interleave);
         let needed = self.design.constraints.iter().filter_map(|constraint| match constraint {
             Constraint::Colocation(name, Score::Always, with) if *name == unit.name => self.design.unit(&with.unit),
@@ -121,7 +121,18 @@ impl JournalChecker {
             }
             _ => None,
         });
-        let limits = needed.map(|other| self.instance_limit(other));
+        needed.collect()
+    }
+
+    /// Returns true if the configuration allows a resource on a node, and also those that it needs there.
+    fn is_allowed_on(&self, unit: &TopLevelResource, node: usize) -> bool {
+        self.design.permits_on_node(&unit.members[0].name, node)
+            && self.local_requirements(unit).into_iter().all(|other| self.is_allowed_on(other, node))
+    }
+
+    /// Returns the lowest `clone-max` of a resource and of those that it needs on its node.
+    fn instance_limit(&self, unit: &TopLevelResource) -> usize {
+        let limits = self.local_requirements(unit).into_iter().map(|other| self.instance_limit(other));
         limits.fold(unit.clone.map_or(1, |clone| clone.max.unwrap_or(usize::MAX)), usize::min)
     }
 
