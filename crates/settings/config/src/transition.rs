@@ -6,8 +6,10 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+/// The directives that determine keepalive and deadtime.
+const TIMER_DIRECTIVES: [&str; 4] = ["keepalive", "deadtime", "max_outage", "worst_pause"];
 /// The directives that are valid only together with their deadtime.
-const TIMING_DIRECTIVES: [&str; 5] = ["keepalive", "deadtime", "warntime", "initdead", "deadping"];
+const DEPENDENT_DIRECTIVES: [&str; 3] = ["warntime", "initdead", "deadping"];
 
 /// An intermediate ha.cf that is compatible with both the old and the new one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,18 +32,19 @@ pub fn transition_config(
     let (mut ha_cf, mut parts) = (String::new(), Vec::new());
     let timing_conflicts =
         !tolerates_keepalive(&old.timing, &new.timing) || !tolerates_keepalive(&new.timing, &old.timing);
-    let is_timing = |line: &str| directive_name(line).is_some_and(|name| TIMING_DIRECTIVES.contains(&name.as_str()));
+    let is_timing = |line: &str| has_directive(line, &TIMER_DIRECTIVES) || has_directive(line, &DEPENDENT_DIRECTIVES);
     ha_cf.extend(
         lines(old_text).filter(|(_, line)| !(timing_conflicts && is_timing(line))).map(|(_, line)| with_newline(line)),
     );
 
     if timing_conflicts {
         let slower = if old.timing.deadtime > new.timing.deadtime { old_text } else { new_text };
-        let is_kept = |line: &str| is_timing(line) && directive_name(line).as_deref() != Some("keepalive");
-        ha_cf.extend(lines(slower).filter(|(_, line)| is_kept(line)).map(|(_, line)| with_newline(line)));
+        let dependent = lines(slower).filter(|(_, line)| has_directive(line, &DEPENDENT_DIRECTIVES));
+        ha_cf.extend(dependent.map(|(_, line)| with_newline(line)));
         let keepalive = old.timing.keepalive.min(new.timing.keepalive).as_millis();
-        ha_cf.push_str(&format!("keepalive {keepalive}ms\n"));
-        parts.push(format!("keepalive {keepalive}ms with deadtime {:?}", old.timing.deadtime.max(new.timing.deadtime)));
+        let deadtime = old.timing.deadtime.max(new.timing.deadtime);
+        ha_cf.push_str(&format!("keepalive {keepalive}ms\ndeadtime {}ms\n", deadtime.as_millis()));
+        parts.push(format!("keepalive {keepalive}ms with deadtime {deadtime:?}"));
     }
 
     // A serial line cannot run at two speeds, nor a multicast group with two hop limits.
@@ -67,8 +70,9 @@ fn tolerates_keepalive(receiver: &Timing, sender: &Timing) -> bool {
     receiver.deadtime >= sender.keepalive * 5 / 2
 }
 
-fn directive_name(line: &str) -> Option<String> {
-    words(strip_comment(line), 0, false).first().map(|word| word.text.to_ascii_lowercase())
+fn has_directive(line: &str, names: &[&str]) -> bool {
+    let is_listed = |text: &str| names.iter().any(|name| name.eq_ignore_ascii_case(text));
+    words(strip_comment(line), 0, false).first().is_some_and(|word| is_listed(&word.text))
 }
 
 fn with_newline(line: &str) -> String {

@@ -339,10 +339,16 @@ fn transition_config_is_compatible_with_both_files() {
     let bcast = |port| HeartbeatPath::Bcast { interface: "eth0".into(), port };
     assert_eq!((ports.heartbeat_paths, needs_all), (vec![bcast(694), bcast(695)], true));
 
-    let (slow, fast) = ("bcast eth0\nkeepalive 2\ndeadtime 10\n", "bcast eth0\nkeepalive 100ms\ndeadtime 1\n");
-    for (old, new) in [(slow, fast), (fast, slow)] {
-        let timing = step(old, new).unwrap().0.timing;
-        assert_eq!((timing.keepalive, timing.deadtime), (Duration::from_millis(100), Duration::from_secs(10)));
+    for slow in ["keepalive 2\ndeadtime 10\ninitdead 30", "worst_pause 5s", "max_outage 20s", "keepalive 2"] {
+        for fast in ["", "keepalive 100ms\ndeadtime 1", "max_outage 1s", "max_outage 2s\nworst_pause 100ms"] {
+            let [slow, fast] = [slow, fast].map(|lines| format!("bcast eth0\n{lines}\n"));
+            let timing_of = |lines: &str| valid_config(&format!("node alpha beta\n{lines}"), "").cluster.timing;
+            let expected = (timing_of(&fast).keepalive, timing_of(&slow).deadtime);
+            for (old, new) in [(&slow, &fast), (&fast, &slow)] {
+                let timing = step(old, new).unwrap().0.timing;
+                assert_eq!((timing.keepalive, timing.deadtime), expected, "from {old:?} to {new:?}");
+            }
+        }
     }
 }
 
