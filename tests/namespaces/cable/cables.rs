@@ -37,6 +37,19 @@ fn all_pulled_and_put_back() {
     crate::testbed::record_samples("07 all cables put back", MAX_GAP_WITHOUT_OUTAGE, &[reconnect_sample.unwrap()], 0);
 }
 
+/// Harm: the node that was cut off reports an older failover as the latest, or none.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_node_that_was_cut_off_reports_the_failover() {
+    let testbed = Testbed::start_with_address("");
+    let from = testbed.cluster.lab.pull_cables("a", &Net::ALL).unwrap();
+    testbed.wait_until_served_by("b", from);
+    let expected = testbed.wait_for_status("b", "reports the failover", |status| status.last_failover.is_some());
+
+    testbed.cluster.lab.reconnect_cables("a", &Net::ALL).unwrap();
+    testbed.wait_for_status("a", "reports the same failover", |status| status.last_failover == expected.last_failover);
+}
+
 /// R-MEM-7: heartbeats continue on the other network, so the address makes a planned move after carrier_grace (50 ms).
 #[test]
 #[ignore = "needs root: ./run test"]

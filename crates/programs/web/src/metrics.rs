@@ -58,7 +58,7 @@ fn write_nodes(page: &mut MetricsWriter, status: &Status) {
         page.write_flag(&[("node", &node.name)], node.online);
     }
 
-    page.gauge("hearth_node_standby", "Whether an operator has drained a node with hearth node standby.");
+    page.gauge("hearth_node_standby", "Whether an operator has drained a node with hearth node drain.");
     for node in &status.nodes {
         page.write_flag(&[("node", &node.name)], node.standby);
     }

@@ -259,7 +259,7 @@ pub(crate) struct Availability {
     /// The start and end of the last period in which this node observed nothing.
     #[serde(skip)]
     unobserved_period: Option<(u64, u64)>,
-    /// The first time after the last unobserved period at which all nodes were online.
+    /// The time since which this node has been seeing all nodes online.
     #[serde(skip)]
     all_online_since_ms: Option<u64>,
     /// The index of the log in the previous status.
@@ -404,7 +404,7 @@ impl Availability {
         if has_resumed {
             (self.unobserved_period, self.all_online_since_ms) = (Some((last_seen_ms, now_ms)), None);
         }
-        self.all_online_since_ms = self.all_online_since_ms.or((!is_any_node_offline).then_some(now_ms));
+        self.all_online_since_ms = self.all_online_since_ms.or(Some(now_ms)).filter(|_| !is_any_node_offline);
         // Keep merging the peers' outage reports for a while after all nodes are online. The node that observed the
         // missed period may join much later, and its report arrives shortly after that.
         let report_window_ms = 2 * SAVE_INTERVAL.as_millis() as u64;

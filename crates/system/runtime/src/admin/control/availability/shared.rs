@@ -1,4 +1,4 @@
-//! Shares outages with nodes that missed them because they were off or frozen.
+//! Shares outages with nodes that missed them because they were off, frozen or cut off.
 //!
 //! The other nodes store the outages as attributes in the cluster state, which every node receives when it returns.
 //! Otherwise the node that died would be the only one whose figures omit the resulting outage.
@@ -55,8 +55,8 @@ impl Availability {
             .collect()
     }
 
-    /// Merges the outages that peers have reported for a period in which this node observed nothing. Returns true if
-    /// any was new.
+    /// Merges the outages that peers have reported for a period in which this node observed nothing, and the failovers from
+    /// this node that it missed while it was cut off. Returns true if any was new.
     pub(super) fn merge_reports(&mut self, status: &Status, (from_ms, to_ms): (u64, u64)) -> bool {
         let mut has_changed = false;
         for attribute in status.attributes.iter().filter(|attribute| is_outage_attribute(attribute)) {
@@ -70,14 +70,17 @@ impl Availability {
             let last_end = history.outages.iter().filter_map(|local| local.to_ms).filter(|end| *end <= from_ms).max();
             let earliest = last_end.map_or(0, |end| end.saturating_add(1));
 
-            for outage in reported.into_iter().filter(is_missed) {
+            for outage in reported.iter().filter(|outage| is_missed(outage)) {
                 // The reporting node may have been off for longer than this one, which saw the group running until
                 // `from_ms`. Move the start of such an outage to that time.
                 let is_too_early = outage.from_ms.saturating_add(START_TOLERANCE_MS) < from_ms;
                 let start = if is_too_early { from_ms } else { outage.from_ms };
-                let is_new = history.merge_outage(Outage { from_ms: start.max(earliest), ..outage });
+                let is_new = history.merge_outage(Outage { from_ms: start.max(earliest), ..outage.clone() });
                 history.has_correction |= is_new && is_too_early;
                 has_changed |= is_new;
+            }
+            for outage in reported {
+                has_changed |= history.is_unknown_failover(&outage, &status.local) && history.merge_outage(outage);
             }
         }
         has_changed
@@ -85,6 +88,13 @@ impl Availability {
 }
 
 impl GroupHistory {
+    /// Returns true if an outage ended with a failover from `node`, and began after the latest failover in this history.
+    fn is_unknown_failover(&self, outage: &Outage, node: &str) -> bool {
+        let latest = self.outages.iter().rev().find(|known| known.failover.is_some());
+        outage.failover.as_ref().is_some_and(|failover| failover.from == node)
+            && outage.from_ms > latest.and_then(|known| known.to_ms).unwrap_or(self.since_ms)
+    }
+
     /// Serializes as many of the newest finished outages as fit into an attribute, oldest first.
     fn recent_outages_json(&self) -> String {
         let mut outages: Vec<Outage> = Vec::new();

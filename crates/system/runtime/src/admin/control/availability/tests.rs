@@ -222,6 +222,26 @@ fn outage_missed_while_frozen_is_learned_from_a_peer() {
     assert_eq!(local.views(after_return.wall_ms), peer.views(after_return.wall_ms));
 }
 
+/// Harm: a node that was cut off reports an older failover as the latest, and sends the operator to the wrong cause.
+#[test]
+fn failover_missed_during_a_split_is_learned_from_a_peer() {
+    let (peer, after_return) = simulate_takeover();
+    let on_web1 = |mut status: Status| {
+        (status.local, status.nodes[0].heard_ms) = ("web1".into(), None);
+        status
+    };
+    let mut local = Availability::default();
+    local.observe(&on_web1(healthy_status(0, "started", "web1")));
+    let mut isolated = on_web1(healthy_status(3600, "started", "web1"));
+    isolated.nodes[1].online = false;
+    local.observe(&isolated);
+
+    let healed = Status { attributes: after_return.attributes, ..on_web1(healthy_status(3700, "started", "web2")) };
+    assert!(local.observe(&healed));
+    assert_eq!(local.views(healed.wall_ms), peer.views(healed.wall_ms));
+    assert!(!local.observe(&healed), "a known failover is not merged again");
+}
+
 /// Harm: after a power cut of all nodes, the figures show no downtime.
 #[test]
 fn group_that_is_down_after_a_restart_was_down_since_the_last_observation() {
