@@ -99,14 +99,16 @@ impl Planner<'_> {
     }
 
     /// Returns a node that has just joined and is still probing its resources. That node may yet report a failure that
-    /// an operator must clear, and that the cluster state no longer records. Returns `None` while any node is lost,
-    /// because waiting could then delay a failover.
-    pub(super) fn node_that_may_report_failure(&self, group: &GroupSpec) -> Option<NodeName> {
+    /// an operator must clear, and that the cluster state no longer records. For a promoted role, its instance may get the
+    /// best score. Returns `None` while any node is lost, because waiting could then delay a failover.
+    pub(super) fn awaited_joining_node(&self, group: &GroupSpec) -> Option<NodeName> {
         let policy = &self.view.model.failure_policy;
         let can_hold = !policy.is_empty()
             && group.resources.iter().any(|member| policy.blocking_responses(&member.id).next().is_some());
         let mut nodes = self.cluster_state.nodes.iter();
-        if !can_hold || nodes.clone().any(|(_, node)| node.member == MemberState::Lost) {
+        if !(can_hold || group.resources[0].is_promoted_role())
+            || nodes.clone().any(|(_, node)| node.member == MemberState::Lost)
+        {
             return None;
         }
 

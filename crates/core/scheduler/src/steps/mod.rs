@@ -331,7 +331,7 @@ impl<'a> Planner<'a> {
                 && (!node.has_probed
                     || (self.lacks_check_result(group, name) && self.could_outrank(group, name, chosen)))
         });
-        awaited.map(|(name, _)| name.clone()).or_else(|| self.node_that_may_report_failure(group))
+        awaited.map(|(name, _)| name.clone()).or_else(|| self.awaited_joining_node(group))
     }
 
     /// Returns true if `node` would be better than `chosen` if all its checks passed.
