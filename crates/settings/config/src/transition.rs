@@ -72,7 +72,7 @@ fn tolerates_keepalive(receiver: &Timing, sender: &Timing) -> bool {
 
 fn has_directive(line: &str, names: &[&str]) -> bool {
     let is_listed = |text: &str| names.iter().any(|name| name.eq_ignore_ascii_case(text));
-    words(strip_comment(line), 0, false).first().is_some_and(|word| is_listed(&word.text))
+    words(strip_comment(line), 0, false).first().is_some_and(|word| is_listed(word.text))
 }
 
 fn with_newline(line: &str) -> String {
