@@ -126,7 +126,7 @@ pub struct StartedResource {
     /// For such a resource, the later members, without the removed ones that another of them lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_dependents: Vec<ResourceId>,
-    /// The actions that its stop waits for. They still apply if a change removes the resource at either end.
+    /// The actions that the resource's stop waits for. They still apply if a change removes the resource at either end.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stop_edges: Vec<Edge>,
 }

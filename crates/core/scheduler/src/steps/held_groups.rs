@@ -98,9 +98,9 @@ impl Planner<'_> {
         (reason.clone(), Some(rejection.unwrap_or(reason)))
     }
 
-    /// Returns a node that has just joined and is still probing its resources. That node may yet report a failure that
-    /// an operator must clear, and that the cluster state no longer records. For a promoted role, its instance may get the
-    /// best score. Returns `None` while any node is lost, because waiting could then delay a failover.
+    /// Returns a probing node that the group must wait for. That node may report a failure that an operator must clear and
+    /// that is missing from the cluster state. If the group is a promoted role, the node's instance may get the best score.
+    /// Returns `None` while any node is lost, because waiting could then delay a failover.
     pub(super) fn awaited_joining_node(&self, group: &GroupSpec) -> Option<NodeName> {
         let policy = &self.view.model.failure_policy;
         let can_hold = !policy.is_empty()

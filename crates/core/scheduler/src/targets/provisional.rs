@@ -136,7 +136,7 @@ impl PlacementContext<'_> {
         Some(group.clone())
     }
 
-    /// Removes the new nodes of the groups that could run only if a missing score appears. Such a start might have to be undone.
+    /// Keeps groups from starting if they can run only once a missing score appears, because the start might have to be undone.
     fn withhold_speculative_starts(&self, scored: &Targets, targets: &mut Targets) {
         for (id, unplaced) in scored.iter().filter(|(_, target)| target.node.is_none()) {
             if targets.get(id).is_some_and(|target| target.node_index != self.node_of(id)) {

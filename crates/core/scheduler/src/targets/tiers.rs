@@ -42,7 +42,7 @@ impl UnionFind {
 }
 
 impl PlacementContext<'_> {
-    /// Returns the placement in the best tiers under which everything runs that can, and adds its restrictions to `exceptions`.
+    /// Returns the placement in the best tiers that keep no resource from running, and adds its restrictions to `exceptions`.
     pub(super) fn place_by_tiers(
         &self,
         exceptions: &mut PlacementExceptions,

@@ -27,7 +27,8 @@ impl PlacementTransition {
         units.filter(|(_, (now, to))| now.intersection(to) != **now).map(|(unit, _)| unit).collect()
     }
 
-    /// Returns the origin, in which each top-level resource that is not on the way to its destination has its position of `now`.
+    /// Returns the origin of the transition. A top-level resource that is not between its origin and its destination gets its
+    /// position in `now` instead.
     fn rebased_origin(&self, now: &[Occupancy]) -> Vec<Occupancy> {
         let rebase = |((from, to), now): ((&Occupancy, &Occupancy), &Occupancy)| {
             let staying = from.intersection(to);
@@ -79,8 +80,8 @@ impl PlacementContext<'_> {
         }
 
         // The destination of a promotable clone usually changes during its transition, when its promotion scores
-        // appear. Keep the revised transition unless a fresh placement stops less, because that could undo the
-        // moves so far again and again.
+        // appear. A fresh placement could undo the moves so far again and again, so it is used only if it stops fewer
+        // resources than the revised transition.
         let Arrangement { placements, positions } = converge_from(&self.positions);
         let kept = |to: &[Occupancy]| {
             self.positions.iter().zip(to).map(|(now, to)| now.intersection(to).count()).sum::<usize>()
