@@ -41,9 +41,10 @@ impl Checker for TakeoverChecker {
                     self.suspect_starts.retain(|suspect| suspect.previous_owner != lost);
                 }
             }
-            // A stored permit still applies after a restart (R-MEM-8), even if the daemon died before it could report it.
+            // A stored permit still applies after a pause or a restart (R-MEM-8), even if the daemon died before it
+            // could report it.
             Observation::Event { node, event }
-                if ["started", "resumed-alone"].contains(&&*event.name) && is_sole_voter(site, *node) =>
+                if ["started", "resumed", "resumed-alone"].contains(&&*event.name) && is_sole_voter(site, *node) =>
             {
                 let others = site.nodes().filter(|other| other != node);
                 self.declared_lost_at.extend(others.map(|other| (other, site.now)));
