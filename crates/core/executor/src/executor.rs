@@ -8,8 +8,8 @@ use core::time::Duration;
 use hearth_cib::{ClusterState, MemberState};
 use hearth_model::graph::Graph;
 use hearth_types::{
-    AssignmentId, EpochName, FailurePolicy, GroupId, Incarnation, MembershipGeneration, NodeName, OpId, ResourceId,
-    Timestamp,
+    AssignmentId, EpochName, FailurePolicy, GroupId, Incarnation, MembershipGeneration, NodeName, OpAction, OpId,
+    ResourceId, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 
@@ -420,7 +420,15 @@ impl Executor {
         }
 
         let generation = |state| local_member(state, &self.local, self.incarnation).map(|node| node.generation);
-        if !is_same_lineage || self.cluster_state.as_ref().and_then(generation) != generation(state) {
+        let has_changed_stop_failure = |old: &ClusterState| {
+            let changed = state.failures.changed_keys(&old.failures);
+            changed.iter().any(|(_, node, action)| *node == self.local && *action == OpAction::Stop)
+        };
+        let old = self.cluster_state.as_ref();
+        if !is_same_lineage
+            || old.and_then(generation) != generation(state)
+            || old.is_some_and(has_changed_stop_failure)
+        {
             self.retry_unreported_stops(state);
         }
 

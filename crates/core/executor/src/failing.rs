@@ -111,9 +111,9 @@ impl Executor {
         obsolete.iter().for_each(|(id, _)| self.mark_dirty(id));
     }
 
-    /// Schedules an immediate retry of every failed stop that `state` does not record. If the retry fails too, it is
-    /// reported again. That matters because a node is fenced only for a failure that the cluster state records
-    /// (R-TAKE-8).
+    /// Schedules an immediate retry of every failed stop that `state` does not record, for example after `hearth clear`.
+    /// If the retry fails too, it is reported again. That matters because a node is fenced only for a failure that the
+    /// cluster state records (R-TAKE-8).
     pub(crate) fn retry_unreported_stops(&mut self, state: &ClusterState) {
         let has_failed =
             |resource: &LocalResource| resource.is_error_reported && resource.stop_retry_at > Timestamp::ZERO;
