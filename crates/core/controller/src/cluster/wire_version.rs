@@ -315,12 +315,12 @@ impl Cluster {
         ))
     }
 
-    /// Records the newest version that a listed peer supports.
+    /// Records the newest version that a listed peer supports. Returns true if that version has changed.
     ///
     /// This also accepts a heartbeat that is not fresh, because a peer that cannot decode this node's packets cannot
     /// prove freshness. A replay only makes this node send an older version for one deadtime, which every peer can
     /// decode.
-    pub(crate) fn note_peer_versions(&mut self, fx: &mut Effects, now: Timestamp, heartbeat: &Heartbeat) {
+    pub(crate) fn note_peer_versions(&mut self, fx: &mut Effects, now: Timestamp, heartbeat: &Heartbeat) -> bool {
         let newest = heartbeat.supported_versions.1;
         let previous = match self.wire_versions.peer_max_version.get_mut(&heartbeat.from) {
             Some(previous) => Some(std::mem::replace(previous, (newest, now))),
@@ -332,6 +332,7 @@ impl Cluster {
             // The peer could not decode the previous heartbeats.
             fx.heartbeat_now = true;
         }
+        previous.is_none_or(|(version, _)| version != newest)
     }
 
     /// Forgets the version for which this node abandoned an epoch, once it is in an epoch whose version it supports.

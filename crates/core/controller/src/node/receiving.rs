@@ -44,12 +44,10 @@ impl Node {
         let is_first_copy = newest.is_some_and(|newest| heartbeat.number > newest);
         let previous = peer.filter(|_| is_first_copy).and_then(|peer| peer.last_heartbeat.clone());
 
-        if is_listed {
-            self.cluster.note_peer_versions(&mut self.fx, now, heartbeat);
-        }
+        let has_new_version = is_listed && self.cluster.note_peer_versions(&mut self.fx, now, heartbeat);
         self.cluster.track_unlisted_node(&mut self.fx, now, heartbeat, is_listed);
         self.cluster.note_config_mismatch(heartbeat);
-        if !is_listed {
+        if !is_listed || has_new_version {
             self.idle.end_idle();
         }
 
