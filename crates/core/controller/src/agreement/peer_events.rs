@@ -53,8 +53,9 @@ impl Agreement {
             PeerEvent::Returned { node, .. } => {
                 let text = format!("The second node named {node} is gone, so the original is accepted again.");
                 cx.fx.events.record_cause(now, Severity::Warning, "node-returned", &node, text);
-                // The messages that were sent to the duplicate are lost.
+                // The messages that were sent to the duplicate are lost, including a command to shut down.
                 self.close_channel(&node);
+                cx.cluster.set_leaving(&node, false);
                 cx.fx.heartbeat_now = true;
                 if cx.cluster.replica().dc().as_ref() == Some(&node) {
                     cx.cluster.replica_mut().campaign();

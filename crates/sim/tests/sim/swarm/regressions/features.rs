@@ -251,3 +251,23 @@ fn one_of_two_overlapping_drains_may_be_undone_during_a_split() {
 fn a_drain_that_a_frozen_node_confirms_late_may_follow_the_opposite_command() {
     assert_passes(&draw_run(6_600_018_579, None));
 }
+
+#[test]
+fn a_thawed_sole_voter_may_restore_its_address_under_its_earlier_permit() {
+    assert_passes(&draw_run(7_100_016_131, None));
+}
+
+#[test]
+fn a_failed_stop_is_retried_as_soon_as_it_is_cleared() {
+    assert_passes(&draw_run(7_100_009_261, None));
+}
+
+#[test]
+fn a_replayed_heartbeat_of_an_old_release_does_not_stall_the_protocol_upgrade() {
+    assert_passes(&draw_run(7_100_005_265, None));
+}
+
+#[test]
+fn a_node_keeps_serving_if_only_its_duplicate_was_told_to_stop() {
+    assert_passes(&draw_run(7_100_014_815, None));
+}
