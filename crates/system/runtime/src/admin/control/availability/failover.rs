@@ -1,6 +1,6 @@
 //! Builds the sentence about the latest failover for the summary of the status.
 
-use super::{Availability, DAY_MS, Outage};
+use super::{Availability, DAY_MS, Outage, UNOBSERVED_CAUSE};
 use hearth_api::{FailoverView, GroupView, Health, RunState, Status};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -15,11 +15,18 @@ struct Failover<'a> {
     cause: &'a str,
     /// The time at which the group was running again, in milliseconds since 1970.
     at_ms: u64,
+    /// True if the group has not been interrupted since.
+    is_last_outage: bool,
 }
 
 impl<'a> Failover<'a> {
-    fn from_outage(group: &'a GroupView, outage: &'a Outage) -> Option<Failover<'a>> {
-        Some(Failover { group, nodes: outage.failover.as_ref()?, cause: &outage.cause, at_ms: outage.to_ms? })
+    /// Returns the latest failover among a group's outages, unless an unobserved outage may hide a later one.
+    fn find_latest(group: &'a GroupView, outages: &'a [Outage]) -> Option<Failover<'a>> {
+        let observed = outages.iter().rev().take_while(|outage| outage.cause != UNOBSERVED_CAUSE);
+        observed.enumerate().find_map(|(index, outage)| {
+            let (nodes, at_ms) = (outage.failover.as_ref()?, outage.to_ms?);
+            Some(Failover { group, nodes, cause: &outage.cause, at_ms, is_last_outage: index == 0 })
+        })
     }
 
     /// Returns true if the group is running on the node that took it over.
@@ -44,9 +51,8 @@ impl<'a> Failover<'a> {
 impl Availability {
     /// Returns the sentence about the latest failover, if it is worth reporting. `zone` is called only in that case.
     pub(super) fn describe_failover(&self, status: &Status, zone: impl FnOnce() -> TimeZone) -> Option<String> {
-        let failovers = status.groups.iter().filter_map(|group| {
-            self.groups.get(&group.id)?.outages.iter().rev().find_map(|outage| Failover::from_outage(group, outage))
-        });
+        let failovers =
+            status.groups.iter().filter_map(|group| Failover::find_latest(group, &self.groups.get(&group.id)?.outages));
         let failovers: Vec<Failover<'_>> = failovers.collect();
 
         let latest = failovers
@@ -61,7 +67,7 @@ impl Availability {
         let FailoverView { from, to } = latest.nodes;
         let to =
             if incident.iter().all(|failover| failover.nodes.to == *to) { format!(" to {to}") } else { String::new() };
-        let subject = match (incident.len(), latest.is_in_effect()) {
+        let subject = match (incident.len(), latest.is_in_effect() && latest.is_last_outage) {
             (_, false) => "The last failover was".to_owned(),
             (1, true) if status.groups.len() == 1 => "Failed over".to_owned(),
             (1, true) => format!("{} failed over", latest.group.label()),

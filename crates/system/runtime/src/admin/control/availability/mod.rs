@@ -42,6 +42,8 @@ const RETENTION_MS: u64 = 366 * DAY_MS;
 const MAX_OUTAGES: usize = 200;
 /// The maximum number of outages for each group in a status.
 const MAX_REPORTED_OUTAGES: usize = 5;
+/// The cause of an outage whose beginning this node did not observe.
+const UNOBSERVED_CAUSE: &str = "it was already down when this node joined the cluster";
 
 impl ControlClients {
     /// Triggers a new evaluation of the groups.
@@ -452,7 +454,7 @@ impl GroupHistory {
                     Some(node) => {
                         incident.map_or_else(|| format!("it stopped running on {node}"), |it| it.cause.clone())
                     }
-                    None => "it was already down when this node joined the cluster".to_owned(),
+                    None => UNOBSERVED_CAUSE.to_owned(),
                 };
                 self.outages.push(Outage { from_ms, to_ms, cause, failover: None });
             }

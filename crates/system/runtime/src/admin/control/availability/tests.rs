@@ -174,6 +174,26 @@ fn a_failover_is_reported_for_a_day_or_while_its_node_is_offline() {
     );
 }
 
+/// Harm: an old failover reads as the reason for a placement that a planned move has caused.
+#[test]
+fn a_failover_is_in_the_past_after_a_planned_move_to_the_same_node() {
+    let moved =
+        |seconds, node| with_incident(healthy_status(seconds, "started", node), IncidentKind::Planned, "move", None);
+    let statuses =
+        [status_at(0, "started", "web1"), status_at(1, "started", "web2"), moved(3700, "web1"), moved(3800, "web2")];
+    assert!(cause_and_failover(&statuses).1.unwrap().starts_with("The last failover was from web1 to web2"));
+}
+
+/// Harm: after a blackout, an alert reports a takeover while the status calls an earlier failover the last one.
+#[test]
+fn no_failover_is_called_the_last_after_an_unobserved_outage() {
+    let (history, _) = simulate_takeover();
+    let mut history = after_restart(history, 1);
+    let statuses = [healthy_status(7200, "stopped", "web1"), healthy_status(7210, "started", "web1")];
+    statuses.iter().for_each(|status| _ = history.observe(status));
+    assert_eq!(history.describe_failover(&statuses[1], || jiff::tz::TimeZone::UTC), None);
+}
+
 /// Simulates a takeover from web1 by web2 in the first hour. Returns the history of web2, and the status that web1 sees
 /// when it returns.
 fn simulate_takeover() -> (Availability, Status) {
