@@ -109,8 +109,10 @@ impl CableDrill {
     ) -> Result<CableDrill, CliError> {
         let node = group.node.as_deref().unwrap_or(local_node);
         if node == local_node {
-            let text =
-                format!("{} is running on this node, and a cable drill must be measured from another node", group.id);
+            let text = format!(
+                "{} is running on this node, and a cable drill must be measured from another node",
+                group.label()
+            );
             return Err(CliError::new(Exit::Error, text).help("run the same command on another node"));
         }
 

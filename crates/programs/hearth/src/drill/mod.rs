@@ -183,7 +183,7 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
 
     if drill.interrupt.is_requested() {
         let on_node = drill.current_owner().map(|node| format!(" on {node}")).unwrap_or_default();
-        return Err(CliError::new(Exit::Negative, format!("interrupted: {} is{on_node}", sanitize(&group.id))));
+        return Err(CliError::new(Exit::Negative, format!("interrupted: {} is{on_node}", sanitize(group.label()))));
     }
     Ok(if passed { Exit::Success } else { Exit::Negative })
 }
@@ -253,7 +253,7 @@ impl Drill<'_> {
         let back = has_moved.then(|| self.run_step("back", text, || self.retry_move_back(&back)));
         let mut outcomes: Vec<StepOutcome> = std::iter::once(outcome).chain(back).collect();
         if let (Some(last), false) = (outcomes.last_mut(), self.current_owner() == self.group.node) {
-            last.failure_reason.get_or_insert(format!("{} did not return to its original node", self.group.id));
+            last.failure_reason.get_or_insert(format!("{} did not return to its original node", self.group.label()));
         }
         outcomes
     }
@@ -373,7 +373,7 @@ fn is_managed_by_systemd() -> bool {
 fn virtual_ip_of(group: &GroupView) -> Result<IpAddr, CliError> {
     let address = |id: &String| id.rsplit("::").next()?.split('/').next()?.parse().ok();
     group.resources.iter().find_map(address).ok_or_else(|| {
-        CliError::new(Exit::Error, format!("{} has no virtual IP to probe", group.id))
+        CliError::new(Exit::Error, format!("{} has no virtual IP to probe", group.label()))
             .help("choose a group that has one")
     })
 }
@@ -391,7 +391,7 @@ fn describe_plan(
     format!(
         "{} will be moved away from {node} and back. Its clients will be interrupted twice, and open sessions will \
          break.{cable}{kill}{fence}",
-        sanitize(&group.id)
+        sanitize(group.label())
     )
 }
 
