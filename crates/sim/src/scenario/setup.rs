@@ -88,6 +88,7 @@ impl ScenarioSetup {
             "ucast" => layout.ucast = parse_bool(argument()?)?,
             "tiebreaker" if arguments == ["disk"] => layout.tiebreaker_disk = true,
             "tiebreaker" => layout.tiebreaker = parse_bool(argument()?)?,
+            "ping_nodes" => layout.ping_nodes = parse_bool(argument()?)?,
             "own_pings" => layout.pings_members = parse_bool(argument()?)?,
             "shared_disk" => layout.shared_disk = parse_bool(argument()?)?,
             "stonith" => layout.stonith = parse_bool(argument()?)?,

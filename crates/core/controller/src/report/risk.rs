@@ -53,6 +53,7 @@ impl ReportContext<'_> {
                 let drained = clause_about(&node_names(status, |node| node.standby), "drained");
                 Headline::new(Health::Ok, format!("{running} and every node is online."))
                     .with_detail(describe_unprotected_groups(status, forecast))
+                    .with_detail(describe_silent_ping_nodes(status))
                     .with_detail(drained.map(|clause| clause + "."))
             }
         }
@@ -115,6 +116,9 @@ impl ReportContext<'_> {
         let names = node_names(status, |node| !node.online);
         let (cluster_state, list) = (self.cluster.cluster_state()?, join_names(&names));
         let is_alive = |node: &&NodeView| self.cluster.members().is_alive(&NodeName::new(&node.name));
+        let is_shut_down = |node: &&NodeView| {
+            node.shut_down || (is_alive(node) && self.cluster.has_announced_exit(&NodeName::new(&node.name)))
+        };
         let is_unfenced =
             cluster_state.permit.map(|permit| self.cluster.decode_permit(permit)) == Some(PermitKind::Unfenced);
 
@@ -123,10 +127,10 @@ impl ReportContext<'_> {
             ("not a member", String::new())
         } else if let Some(refused) = describe_refused_packets(self.cluster, now) {
             ("offline", refused)
+        } else if offline.iter().all(is_shut_down) {
+            ("shut down", format!("Start hearthd on {list}."))
         } else if offline.iter().all(is_alive) {
             ("not a member yet", format!("If this lasts, run `hearth status` on {list}."))
-        } else if offline.iter().all(|node| node.shut_down) {
-            ("shut down", format!("Start hearthd on {list}."))
         } else if is_unfenced {
             let warning = "If hearthd is already running there, check the heartbeat links: both nodes may be serving (split-brain).";
             ("offline", format!("Bring {list} back up. {warning}"))
@@ -156,6 +160,14 @@ fn describe_unprotected_groups(status: &Status, forecast: &Forecast) -> Option<S
     let mut labels: Vec<&str> = chosen.map(|(index, ..)| status.groups[index].label()).collect();
     labels.dedup();
     (!labels.is_empty()).then(|| format!("Automatic failover is not configured for {}.", join_names(&labels)))
+}
+
+/// Returns a sentence if no node reaches any ping node. A node that loses its uplink then keeps its groups.
+fn describe_silent_ping_nodes(status: &Status) -> Option<String> {
+    let names: Vec<&str> = status.pings.iter().map(|ping| ping.name.as_str()).collect();
+    let is_silent =
+        !names.is_empty() && status.nodes.iter().all(|node| node.pings.is_some_and(|(reached, _)| reached == 0));
+    is_silent.then(|| format!("No node gets a reply to ping from {}.", join_names(&names)))
 }
 
 fn describe_unclean_nodes(status: &Status) -> Option<String> {
