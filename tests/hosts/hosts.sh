@@ -88,7 +88,7 @@ boot() {
         join_group "$1"
         export SYSTEMD_LOG_LEVEL=warning SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
         exec systemd-nspawn --quiet --directory="$LAB/$1/root" --machine="$TAG-$1" --hostname="$1" \
-            --register=no --keep-unit --resolv-conf=off --capability=all --console=pipe ${DEVICES:+$(printf -- '--bind=%s ' $DEVICES)} \
+            --register=no --keep-unit --resolv-conf=off --capability=all --drop-capability=CAP_SYS_TIME --console=pipe ${DEVICES:+$(printf -- '--bind=%s ' $DEVICES)} \
             ${SYSTEM_CALLS:+--system-call-filter="$SYSTEM_CALLS"} --network-namespace-path="/run/netns/$TAG-$1" --boot
     ) </dev/null >>"$LAB/$1/console" 2>&1 &
     echo $! >"$LAB/$1/pid"
