@@ -103,6 +103,27 @@ pub(crate) fn place_with_orders<'a>(
     }
 }
 
+/// Returns the top-level resources that may stop only after an unmanaged resource that is running.
+pub(super) fn predecessors_of_unmanaged(indexed: &IndexedModel<'_>, facts: &PlacementFacts) -> BTreeSet<usize> {
+    let is_fixed = |member: usize| indexed.unmanaged[member] && !facts.active[member].is_empty();
+    let mut stack: Vec<usize> =
+        (0..indexed.units.len()).filter(|unit| indexed.units[*unit].members.clone().any(is_fixed)).collect();
+    if stack.is_empty() {
+        return BTreeSet::new();
+    }
+
+    let binding = |order: &&OrderedPair| order.symmetrical && order.choice.is_none() && !order.then.promoted;
+    let edges: BTreeSet<(usize, usize)> =
+        indexed.required_orders.iter().filter(binding).map(|order| (order.then.unit, order.first.unit)).collect();
+    let mut found = BTreeSet::new();
+    while let Some(unit) = stack.pop() {
+        stack.extend(
+            edges.range((unit, 0)..(unit + 1, 0)).map(|(_, first)| *first).filter(|first| found.insert(*first)),
+        );
+    }
+    found
+}
+
 /// Removes the resources that may not run. Returns the nodes of the others, the reasons for the removals, and the
 /// instances without a local predecessor.
 fn apply_orders(

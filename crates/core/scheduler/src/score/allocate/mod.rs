@@ -8,6 +8,7 @@ mod utilization;
 
 use crate::score::arithmetic::{INFINITY, add_scores};
 use crate::score::indexed::{ColocationEdge, Colocations, IndexedModel, ItemKind, ScoredItem};
+use crate::score::orders::predecessors_of_unmanaged;
 use crate::score::rank::NodeRank;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
@@ -138,6 +139,8 @@ pub(crate) struct Allocator<'a> {
     service_load: Vec<usize>,
     free_capacity: Vec<Vec<i64>>,
     strategy: PlacementStrategy,
+    /// The top-level resources that cannot stop, because an unmanaged resource would have to stop first.
+    held_units: BTreeSet<usize>,
     pub(crate) trace: Option<ScoreTrace>,
 }
 
@@ -160,6 +163,7 @@ impl<'a> Allocator<'a> {
             service_load: vec![0; node_count],
             free_capacity: indexed.capacity.clone(),
             strategy: indexed.model.properties.strategy,
+            held_units: predecessors_of_unmanaged(indexed, facts),
             trace: explain.then(|| vec![Vec::new(); units]),
         };
 
@@ -336,8 +340,10 @@ impl<'a> Allocator<'a> {
         let entry = self.item(item);
         let (member, is_instance) = (entry.members.start, item >= self.indexed.items.len());
         let current = self.current_node(item);
-        // Nothing can leave a frozen node. Planning such a move would only stop the dependents on other nodes.
-        let frozen = current.filter(|node| self.facts.frozen_nodes.contains(node));
+        // Planning a move that cannot happen would only stop the dependents on other nodes.
+        let is_held =
+            |node: usize| !is_instance && self.held_units.contains(&entry.unit) && self.score_row(item)[node] >= 0;
+        let frozen = current.filter(|node| self.facts.frozen_nodes.contains(node) || is_held(*node));
         let unmerged = (is_instance && frozen.is_none()).then(|| self.score_row(item).to_vec());
         if frozen.is_none() {
             self.merge_dependent_scores(item, is_instance, true);
