@@ -21,7 +21,7 @@ pub(crate) mod refused;
 pub(crate) mod resign;
 pub(crate) mod rights;
 mod split_brain;
-mod survivor;
+pub(crate) mod survivor;
 mod takeover;
 pub(crate) mod voters;
 mod waiting;

@@ -55,7 +55,7 @@ pub(super) fn has_just_met_voters(cluster: &Cluster, now: Timestamp) -> bool {
 ///
 /// Voters that boot together can form a majority before the first heartbeat of that node arrives, and would start the
 /// resources that it is running. A voter that has seen the node fall silent was not off, and ends the wait (R-PAIR-7).
-pub(super) fn awaits_possible_survivor(cluster: &Cluster, now: Timestamp) -> bool {
+pub(crate) fn awaits_possible_survivor(cluster: &Cluster, now: Timestamp) -> bool {
     let has_seen_it_die = |heartbeat: &Heartbeat, node: &NodeName| {
         let report = heartbeat.quorum_report.as_ref();
         heartbeat.reports_dead(node) && report.is_some_and(|report| !report.never_seen.contains(node))

@@ -55,6 +55,25 @@ fn the_last_node_continues_only_when_every_other_node_is_confirmed_off() {
     cluster.assert_no_violations();
 }
 
+/// Harm: the address is stopped for a failback, and stays down while its new node listens for the third one.
+#[test]
+fn a_failback_waits_until_the_returning_node_may_start() {
+    let groups = vec![group(&["a", "b", "c"], vec![address(IP)])];
+    let configure = |layout: &mut Layout| (layout.without_majority, layout.auto_failback) = (true, true);
+    let mut cluster = TestCluster::with_layout(3, groups, configure).start_serving();
+    [A, B, C].into_iter().for_each(|node| cluster.power_off(node));
+    cluster.start(C);
+    cluster.wait_for(ms(5000), "c serves", |cluster| cluster.owner() == Some(C));
+    cluster.run(ms(2000));
+    cluster.restart_measurement();
+
+    cluster.start(B);
+    cluster.wait_for(ms(5000), "b serves", |cluster| cluster.owner() == Some(B));
+    cluster.run(ms(100));
+    cluster.assert_max_gap(200);
+    cluster.assert_no_violations();
+}
+
 /// Harm: the two nodes form a majority in their old epoch before they hear the survivor, and mount its file system.
 #[test]
 fn nodes_that_boot_together_start_nothing_before_they_hear_the_survivor() {
