@@ -55,12 +55,13 @@ impl Availability {
             status.groups.iter().filter_map(|group| Failover::find_latest(group, &self.groups.get(&group.id)?.outages));
         let failovers: Vec<Failover<'_>> = failovers.collect();
 
+        // A failover that is dated in the future happened before the clock was set back.
         let latest = failovers
             .iter()
-            .max_by_key(|failover| failover.at_ms)
+            .max_by_key(|failover| (failover.at_ms < status.wall_ms + SAME_INCIDENT_MS, failover.at_ms))
             .filter(|failover| failover.is_worth_reporting(status))?;
         let is_same_incident = |failover: &&Failover<'_>| {
-            failover.cause == latest.cause && latest.at_ms - failover.at_ms < SAME_INCIDENT_MS
+            failover.cause == latest.cause && latest.at_ms.abs_diff(failover.at_ms) < SAME_INCIDENT_MS
         };
         let incident: Vec<&Failover<'_>> = failovers.iter().filter(is_same_incident).collect();
 

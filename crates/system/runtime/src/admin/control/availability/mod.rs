@@ -397,6 +397,8 @@ impl Availability {
 
             if let Some((from_ms, to_ms)) = interval {
                 history.has_unreported_outage |= is_any_node_offline || has_resumed;
+                // The observation seems to begin in the future if the clock was set back.
+                let from_ms = if history.since_ms <= now_ms { from_ms.max(history.since_ms) } else { from_ms };
                 history.record_outage(from_ms, to_ms, old_node, incident);
                 history.prune_outages(now_ms);
             }
@@ -447,7 +449,6 @@ impl GroupHistory {
         match self.outages.last_mut().filter(|last| last.to_ms.is_none()) {
             Some(last) => last.to_ms = to_ms.map(|to| to.max(last.from_ms)),
             None => {
-                let from_ms = from_ms.max(self.since_ms);
                 let is_decided = incident.is_some_and(|incident| incident.kind == IncidentKind::Decision);
                 self.cause_kind = (node.is_some() || is_decided).then_some(IncidentKind::Unknown);
                 let cause = match node {

@@ -184,6 +184,19 @@ fn a_failover_is_in_the_past_after_a_planned_move_to_the_same_node() {
     assert!(cause_and_failover(&statuses).1.unwrap().starts_with("The last failover was from web1 to web2"));
 }
 
+/// Harm: after the clock was set back, every new failover is dated at the time when the group first ran.
+#[test]
+fn a_failover_has_its_own_time_after_the_clock_was_set_back() {
+    let statuses = [
+        status_at(9, "started", "web1"),
+        status_at(0, "started", "web1"),
+        status_at(1, "stopped", "web2"),
+        status_at(1, "started", "web2"),
+    ];
+    let sentence = cause_and_failover(&statuses).1.unwrap();
+    assert!(sentence.starts_with("Failed over from web1 to web2 at 23:13 UTC"), "{sentence}");
+}
+
 /// Harm: after a blackout, an alert reports a takeover while the status calls an earlier failover the last one.
 #[test]
 fn no_failover_is_called_the_last_after_an_unobserved_outage() {
