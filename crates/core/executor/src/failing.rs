@@ -182,6 +182,16 @@ impl Executor {
             .any(|(action, response)| response == OnFail::Block && self.has_failed(id, action))
     }
 
+    /// Returns true if `on-fail=stop` keeps this resource, or an earlier member of its group, from starting again.
+    pub(crate) fn is_group_halted(&self, resource: &LocalResource) -> bool {
+        let is_needed = |other: &LocalResource| other.group == resource.group && other.position <= resource.position;
+        self.failure_policy.uses_response(OnFail::Stop)
+            && self
+                .resources
+                .iter()
+                .any(|(id, other)| is_needed(other) && self.find_halting_failure(id, other).is_some())
+    }
+
     /// Returns the resource whose failure under `on-fail=stop` prevents this one from starting: the resource itself,
     /// its promoted role, or the check that follows it.
     pub(crate) fn find_halting_failure(&self, id: &ResourceId, resource: &LocalResource) -> Option<ResourceId> {

@@ -135,6 +135,7 @@ impl Executor {
             _ if matches!(resource.state, ResourcePhase::Dirty(DirtyReason::StartFailed { .. })) => {
                 "stopping, to clean up after its failed start"
             }
+            _ if self.is_group_halted(resource) => "stopping after a failure (on_fail stop)",
             _ => "stopping, to restart it",
         };
 

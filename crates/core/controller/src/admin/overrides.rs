@@ -172,18 +172,24 @@ pub(crate) fn resource_command(
                     false,
                 ));
             }
-            check_restartable(state, &ids)?;
+            check_restartable(cluster, state, &ids)?;
             let groups = state.running_groups().map(|group| group.id.clone()).collect();
             Ok(OverrideCommand { change: Override::Restart(ids), groups, may_undo: false })
         }
     }
 }
 
-/// Refuses a restart that would stop a resource, and then wait for its stop on a lost node.
-fn check_restartable(state: &ClusterState, ids: &[ResourceId]) -> Result<(), Reply> {
-    let mut flags = ids.iter().flat_map(|id| state.active_nodes(id).map(move |node| (id, node)));
+/// Refuses a restart that would stop resources, and then wait for an operator or for a lost node.
+fn check_restartable(cluster: &Cluster, state: &ClusterState, ids: &[ResourceId]) -> Result<(), Reply> {
+    let flags = || ids.iter().flat_map(|id| state.active_nodes(id).map(move |node| (id, node)));
+    let policy = &cluster.failure_policy();
+    if let Some((id, node)) = flags().find(|(id, node)| state.blocking_failure(policy, id, node).is_some()) {
+        let reason = format!("{id} has failed on {node}, and its `on_fail` response prevents a restart");
+        return Err(refused(reason, Some(&format!("fix the cause, then run `hearth clear {id}`")), false));
+    }
+
     let Some((id, node)) =
-        flags.find(|(id, node)| state.is_stateless_on_lost_node(id, node) && state.awaits_stop(id, node))
+        flags().find(|(id, node)| state.is_stateless_on_lost_node(id, node) && state.awaits_stop(id, node))
     else {
         return Ok(());
     };

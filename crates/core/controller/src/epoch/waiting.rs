@@ -199,7 +199,9 @@ impl EpochState {
     /// Returns a message suffix that states how much longer this node will wait, and how to shorten that time. Returns
     /// an empty string if the duration is unknown.
     pub(crate) fn describe_time_left(&self, now: Timestamp) -> String {
-        let until = self.wait_condition.as_ref().and_then(|waiting| waiting.until);
+        // Each rejected packet prolongs the wait.
+        let until =
+            self.wait_condition.as_ref().filter(|waiting| !waiting.packets_rejected).and_then(|waiting| waiting.until);
         let remaining = until.map_or(Duration::ZERO, |until| until.since(now));
         if remaining.is_zero() {
             String::new()

@@ -60,7 +60,7 @@ impl Planner<'_> {
         let is_started_again = self.node_awaiting_held_group(current, &failure).is_some();
         let HoldingFailure { node, description } = failure;
         if current.is_some() {
-            return self.release_without_successor(group, &node, &description);
+            return self.release_from_leaving_node(group, &node, Some(&description));
         }
 
         let reason = format!("{node} {description}");
@@ -80,19 +80,20 @@ impl Planner<'_> {
         (message.clone(), Some(message))
     }
 
-    /// Unassigns a group from a node that is shutting down, without assigning it to another node.
-    pub(super) fn release_without_successor(
+    /// Unassigns a group from a node that is shutting down. `hold` describes what will keep other nodes from starting it.
+    pub(super) fn release_from_leaving_node(
         &mut self,
         group: &GroupSpec,
         node: &NodeName,
-        description: &str,
+        hold: Option<&str>,
     ) -> (String, Option<String>) {
         if let Some((staying, reason)) = self.pending_before_stop(group, node, 0) {
             self.withdraw_later_members(group, staying, &reason);
             return (self.assignment_reason(group), Some(reason));
         }
 
-        let reason = format!("{node} is shutting down, and it {description}, so no other node will start it");
+        let consequence = hold.map(|hold| format!(", and it {hold}, so no other node will start it"));
+        let reason = format!("{node} is shutting down{}", consequence.unwrap_or_default());
         let entry = Entry::Unassign { group: group.id.clone(), reason: reason.clone() };
         let rejection = wait_reason(self.propose(entry, Cause::Leaving, &reason));
         (reason.clone(), Some(rejection.unwrap_or(reason)))

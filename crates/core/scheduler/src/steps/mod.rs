@@ -24,7 +24,7 @@ use hearth_model::graph::Management;
 use hearth_types::{GroupId, GroupSpec, MembershipGeneration, NodeName, ResourceId};
 
 use crate::eligible::TierDeficit;
-use crate::management::management_mode;
+use crate::management::{is_in_maintenance, management_mode};
 use crate::obstacles::{NodeObstacles, check_results};
 use crate::targets::{Demand, Targets, compute_targets, group_demands};
 use crate::{Alternative, Cause, GroupPlacement, LiveView, Plan, PlannedAction};
@@ -287,7 +287,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Leaves an unmanaged group as it is, whatever happens to it (R-TAKE-10). Only a node that is shutting down
-    /// releases the group, and no other node gets it.
+    /// releases the group.
     fn keep_unmanaged(
         &mut self,
         group: &GroupSpec,
@@ -307,7 +307,10 @@ impl<'a> Planner<'a> {
             }
             return (self.assignment_reason(group), Some(format!("it {description}")));
         }
-        self.release_without_successor(group, node, description)
+        // The maintenance of a node no longer applies to a group that has left it.
+        let state = &self.cluster_state;
+        let is_due_to_node = state.maintenance.nodes.contains_key(node) || is_in_maintenance(state, self.view, node);
+        self.release_from_leaving_node(group, node, (!is_due_to_node).then_some(description))
     }
 
     /// Returns a node whose report must arrive before the group is started (R-TAKE-4).

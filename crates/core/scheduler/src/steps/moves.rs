@@ -67,7 +67,10 @@ impl Planner<'_> {
             let applies_overrides = is_permitted_part
                 && NodeObstacles::evaluate(&self.cluster_state, self.view, current).can_run_operations();
             if let Some(extent) = extent.filter(|_| applies_overrides && stop_blocker.is_none()) {
-                let _ = self.set_member_limit(group, &extent);
+                let adds_members = extent.member_count > self.assigned_members(group);
+                if self.set_member_limit(group, &extent).is_ok() && adds_members {
+                    self.extend_assignment(group, current);
+                }
             }
             return (self.assignment_reason(group), Some(format!("{current} {text}")));
         }

@@ -2,8 +2,9 @@
 
 use crate::stories::cluster::{A, B, IP, TestCluster, address, group, ms, script};
 use hearth_api::{GroupHealth, GroupSelector, Reply, Request, ResourceAction};
-use hearth_sim::Act;
 use hearth_sim::agent::AgentFault;
+use hearth_sim::{Act, Layout};
+use hearth_types::{FailureOptions, FailurePolicy, OnFail};
 
 fn start_pair() -> TestCluster {
     TestCluster::new(2, vec![group(&["a"], vec![address(IP), script("db"), script("web")])]).start_serving()
@@ -209,4 +210,32 @@ fn a_group_that_stays_down_in_maintenance_is_blocked_on_every_node() {
     for node in [A, B] {
         assert_eq!(cluster.status(node).groups[0].state, "blocked", "{}", cluster.report());
     }
+}
+
+/// Returns a pair in which `web` has died on a, and stays stopped until an operator clears the failure.
+fn pair_with_halted_service() -> TestCluster {
+    let options = FailureOptions { on_fail: Some(OnFail::Stop), ..FailureOptions::default() };
+    let groups = vec![group(&["a"], vec![address(IP), script("db"), script("web")])];
+    let configure = |layout: &mut Layout| layout.failure_policy = FailurePolicy::new(options, Default::default());
+    let mut cluster = TestCluster::with_layout(2, groups, configure).start_serving();
+    cluster.act(&Act::ResourceDies { node: A, resource: "web".into() });
+    cluster.run(ms(2000));
+    cluster
+}
+
+/// Harm: the command stops the address, and cannot start the failed service.
+#[test]
+fn a_restart_is_refused_while_a_failure_must_be_cleared() {
+    let mut cluster = pair_with_halted_service();
+    assert_reply(&mut cluster, resource_request(ResourceAction::Restart, "web"), "Refused", "hearth clear web");
+}
+
+/// Harm: the restarted member stays down, and the status reports for ever that its group is starting.
+#[test]
+fn a_member_before_a_failed_one_can_be_restarted() {
+    let mut cluster = pair_with_halted_service();
+    cluster.request(A, resource_request(ResourceAction::Restart, "db"));
+    cluster.run(ms(2000));
+    assert_eq!(start_counts(&cluster, A), [1, 2, 1], "{}", cluster.report());
+    assert_eq!(running_ids(&cluster, A), [IP, "db"]);
 }
