@@ -60,12 +60,14 @@ fn group_rows(status: &Status) -> Vec<GroupRow<'_>> {
             .collect()
     };
     let (partly_running, unknown) = (groups_with(RunState::Started), groups_with(RunState::Unknown));
+    let partly_stopped = groups_with(RunState::Stopped);
 
     let listed = status.groups.iter().filter(|group| group.health != Some(GroupHealth::Spare));
     let rows = listed.map(|group| {
         let state = match (&group.state, group.health) {
             (_, Some(GroupHealth::Unmanaged)) => "unmanaged",
             (_, Some(GroupHealth::Disabled)) => "disabled",
+            (RunState::Started, _) if partly_stopped.contains(&*group.id) => "partial",
             (RunState::Started, _) => "running",
             (RunState::Blocked, _) if unknown.contains(&*group.id) => "unknown",
             (RunState::Failed | RunState::Stopped, _) if partly_running.contains(&*group.id) => "partial",

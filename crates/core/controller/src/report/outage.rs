@@ -1,6 +1,7 @@
 //! Builds the headline of a cluster in which a group that should be running is down.
 
 use crate::report::health::root_cause_group;
+use crate::report::risk::{describe_unwritable_nodes, node_names};
 use crate::report::summary::{Headline, clause_about, describe_refused_packets};
 use crate::report::view::ReportContext;
 use crate::resources::blocked_starts::delayed_operation;
@@ -88,7 +89,11 @@ impl ReportContext<'_> {
 
         // A group that is stopped in maintenance needs no reason here, because the notice about maintenance follows.
         let service = match cluster_state.maintenance_of(&spec.id).is_some() && worst.state == RunState::Stopped {
-            true => format!("{}.", describe_group_outage(worst, status)),
+            true => {
+                let offline = clause_about(&node_names(status, |node| !node.online), "offline");
+                let offline = offline.map(|clause| format!(", and {clause}")).unwrap_or_default();
+                format!("{}{offline}.", describe_group_outage(worst, status))
+            }
             false => format!("{}: {}.", describe_group_outage(worst, status), worst.reason.trim_end_matches('.')),
         };
         let others = clause_about(&others, "also down").map(|clause| format!("{clause}."));
@@ -97,7 +102,7 @@ impl ReportContext<'_> {
             .with_detail(self.drained_node_remedy(cluster_state, spec))
             .with_detail(others)
             .with_detail(describe_running_count(status).filter(|_| is_any_running));
-        Some(headline.with_detail(super::risk::describe_unwritable_nodes(status)))
+        Some(headline.with_detail(describe_unwritable_nodes(status)))
     }
 
     /// Returns the command that ends the draining of a reachable node, if a group has no node that can start it.

@@ -11,7 +11,7 @@ use hearth_model::graph::NodeCheck;
 use hearth_types::output::summarize_failure;
 use hearth_types::{NodeName, PermitKind, Timestamp};
 
-fn node_names(status: &Status, is_wanted: impl Fn(&NodeView) -> bool) -> Vec<&str> {
+pub(super) fn node_names(status: &Status, is_wanted: impl Fn(&NodeView) -> bool) -> Vec<&str> {
     status.nodes.iter().filter(|node| is_wanted(node)).map(|node| node.name.as_str()).collect()
 }
 

@@ -58,7 +58,7 @@ impl fmt::Display for ScoreReason {
             ScoreReason::Colocation(name) => write!(f, "colocation {}", name.text),
             ScoreReason::DependentColocation(name) => write!(f, "a dependent resource: colocation {}", name.text),
             ScoreReason::Outranked => f.write_str("another node takes precedence"),
-            ScoreReason::Stickiness => f.write_str("stickiness (it is running there)"),
+            ScoreReason::Stickiness => f.write_str("stickiness (it stays once it is there)"),
             ScoreReason::Failures => f.write_str("a failure or another obstacle on the node"),
             ScoreReason::Offline => f.write_str("the node is offline or drained"),
             ScoreReason::NotNamed => f.write_str("no location constraint names the node (symmetric-cluster=false)"),

@@ -165,8 +165,10 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
 
     let passed = outcomes.iter().all(|outcome| outcome.failure_reason.is_none());
     let verdict = if passed { "all steps passed" } else { "not all steps passed" };
+    let ending =
+        if drill.interrupt.is_requested() { "interrupted.".to_owned() } else { format!("finished, {verdict}.") };
     // Ignore errors: if the daemon no longer responds, a step has already failed.
-    let _ = drill.announce_drill(format!("finished, {verdict}."));
+    let _ = drill.announce_drill(ending);
 
     if options.json {
         write_stdout(&format!("{record:#}\n"))?;

@@ -95,7 +95,9 @@ fn evaluate_conditions(status: &Status) -> Vec<(Condition, ConditionFinding)> {
             links.entry(&link.name).or_default().extend((link.state == LinkState::Dead).then_some(node.name.as_str()));
         }
     }
-    for (link, silent) in links {
+    for (link, mut silent) in links {
+        // Several `ucast` lines can use one interface.
+        silent.dedup();
         let finding = match silent.is_empty() {
             true => ConditionFinding::Cleared(format!("The heartbeat path {link} works again on {}.", status.local)),
             false => ConditionFinding::Holds(format!(

@@ -69,6 +69,7 @@ impl Availability {
         let to =
             if incident.iter().all(|failover| failover.nodes.to == *to) { format!(" to {to}") } else { String::new() };
         let subject = match (incident.len(), latest.is_in_effect() && latest.is_last_outage) {
+            (1, false) if status.groups.len() > 1 => format!("The last failover, of {}, was", latest.group.label()),
             (_, false) => "The last failover was".to_owned(),
             (1, true) if status.groups.len() == 1 => "Failed over".to_owned(),
             (1, true) => format!("{} failed over", latest.group.label()),
