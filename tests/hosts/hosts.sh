@@ -152,7 +152,7 @@ on() {
     leader=$(leader "$1")
     [ -n "$leader" ] || return 1
     shift
-    nsenter --target "$leader" --mount --uts --ipc --net --pid --cgroup --root --wd \
+    setpriv --bounding-set=-sys_time nsenter --target "$leader" --mount --uts --ipc --net --pid --cgroup --root --wd \
         env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin TERM=dumb LANG=C.UTF-8 HOME=/root "$@"
 }
 
