@@ -324,8 +324,8 @@ impl JournalChecker {
 
     /// Returns true unless the instance was merely restarted in place.
     fn has_moved(&self, instance: &Instance) -> bool {
-        let clone = self.design.primitive(&instance.name).and_then(|(unit, _)| unit.clone);
-        let is_limited = instance.role == Role::Promoted || clone.is_none_or(|clone| clone.max.is_some());
+        let unit = self.design.primitive(&instance.name).map(|(unit, _)| unit);
+        let is_limited = instance.role == Role::Promoted || unit.is_none_or(|unit| self.design.is_limited(unit));
         let is_other_instance = |other: &Instance| {
             other.name == instance.name && other.role == instance.role && other.node != instance.node
         };

@@ -88,6 +88,16 @@ impl CrmDesign {
         })
     }
 
+    /// Returns true if a resource may have fewer instances than there are nodes, by itself or through a mandatory colocation.
+    pub(super) fn is_limited(&self, unit: &TopLevelResource) -> bool {
+        let limits = |(score, with): (Score, &ConstraintTarget)| {
+            score == Score::Always
+                && (with.role == Role::Promoted
+                    || self.unit(&with.unit).is_some_and(|primary| self.is_limited(primary)))
+        };
+        unit.clone.is_none_or(|clone| clone.max.is_some()) || self.colocations(unit).any(limits)
+    }
+
     /// Returns true if the target is a promoted role, or if mandatory constraints tie it to a promoted role.
     pub(super) fn is_tied_to_promotion(&self, target: &ConstraintTarget) -> bool {
         let is_tied = |constraint: &Constraint| match constraint {
