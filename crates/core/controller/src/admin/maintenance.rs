@@ -51,6 +51,18 @@ fn covering_maintenance<'a>(
     named.into_iter().find_map(|subject| maintenance_for(state, &subject).map(|window| (subject, window)))
 }
 
+/// Returns the maintenance of the cluster, or of a group's node, that also covers `subject`.
+fn wider_maintenance(state: &ClusterState, subject: &MaintenanceSubject) -> Option<MaintenanceSubject> {
+    let of_node = match subject {
+        MaintenanceSubject::All => return None,
+        MaintenanceSubject::Node(_) => None,
+        MaintenanceSubject::Group(id) => {
+            state.assignments.get(id).map(|now| MaintenanceSubject::Node(now.node.clone()))
+        }
+    };
+    [MaintenanceSubject::All].into_iter().chain(of_node).find(|wider| maintenance_for(state, wider).is_some())
+}
+
 /// Formats the start and the requester as ` since Wed ... (root)`, as far as they are known.
 fn describe_since(window: &MaintenanceRequest) -> String {
     let since = if window.since.is_empty() { String::new() } else { format!(" since {}", window.since) };
@@ -223,24 +235,18 @@ fn validate_command(
         return Ok((subject, text));
     }
 
-    if existing.is_some() || (subject == MaintenanceSubject::All && !state.maintenance.is_empty()) {
-        return Ok((subject.clone(), format!("Maintenance mode is off for {subject}.")));
-    }
-
-    let wider = match &subject {
-        MaintenanceSubject::Group(group) => state.maintenance_of(group).is_some(),
-        _ => state.maintenance.whole_cluster.is_some(),
-    };
-    if wider {
-        let all = state.maintenance.whole_cluster.as_ref().map(|_| MaintenanceSubject::All);
-        let wider =
-            all.or_else(|| active_maintenance(state).map(|(subject, _)| subject).next()).unwrap_or(subject.clone());
-        let reason = format!("{subject} cannot leave maintenance separately while {wider} is in maintenance");
-        return Err(refused(
-            reason,
-            Some(&format!("{} ends it for all of {wider}", end_maintenance_command(&wider))),
-            false,
-        ));
+    let has_own = existing.is_some() || (subject == MaintenanceSubject::All && !state.maintenance.is_empty());
+    match (has_own, wider_maintenance(state, &subject)) {
+        (true, None) => return Ok((subject.clone(), format!("Maintenance mode is off for {subject}."))),
+        (true, Some(wider)) => {
+            let text = format!("The maintenance of {subject} has ended, but {wider} is still in maintenance.");
+            return Ok((subject, text));
+        }
+        (false, Some(wider)) => {
+            let reason = format!("{subject} cannot leave maintenance separately while {wider} is in maintenance");
+            return Err(refused(reason, Some(&format!("{} ends that", end_maintenance_command(&wider))), false));
+        }
+        (false, None) => {}
     }
 
     let is_selected = |group: &&GroupSpec| match &subject {

@@ -79,7 +79,17 @@ fn group_state(
     let held_by_lost_node =
         !assigned && group.resources.iter().any(|member| cluster_state.blocking_lost_node(member).is_some());
 
-    if states.contains(&RunState::Blocked) || (owner_lost && states.contains(&RunState::Unknown)) || held_by_lost_node {
+    // An owner without a link keeps its assignment if no other node has one, and does not report that it has withdrawn an address.
+    let lacks_link = owner.is_some_and(|node| {
+        let mut addresses = group.resources.iter().take(states.len()).filter(|member| member.address().is_some());
+        addresses.any(|address| node.unservable_resources.contains(&address.id))
+    });
+
+    if states.contains(&RunState::Blocked)
+        || (owner_lost && states.contains(&RunState::Unknown))
+        || held_by_lost_node
+        || lacks_link
+    {
         RunState::Blocked
     } else if cluster_state.maintenance_of(&group.id).is_some() && start_blocker(cluster_state, group).is_some() {
         // In maintenance the owner reports no change of state, so the cluster state may still say that the group is running.

@@ -56,6 +56,14 @@ impl ReportContext<'_> {
             return Some(headline.with_detail(describe_refused_packets(cluster, now)));
         }
 
+        if !cluster.has_quorum() && !self.lease.term().is_valid_at(now) {
+            let reason = self.epoch.wait_reason().map_or_else(|| cluster.describe_missing_peers(), str::to_owned);
+            return Some(Headline::for_waiting_node(format!(
+                "{} is not allowed to run on this node: {reason}.",
+                first.label()
+            )));
+        }
+
         let mut changing = cluster_state.model.groups.iter().zip(&status.groups).filter(|(_, view)| view.is_down());
         let delay = changing.find_map(|(group, view)| Some((view, delayed_operation(cluster_state, group)?)));
         let position = |health| status.groups.iter().position(|group| group.health == Some(health));

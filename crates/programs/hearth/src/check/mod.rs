@@ -63,7 +63,7 @@ pub(crate) fn run(options: &CheckOptions, style: &OutputStyle) -> Result<Exit, C
         let errors = format_count(count_diagnostics(&parsed.diagnostics, Level::Error), "error");
         return Err(CliError::new(
             Exit::Configuration,
-            format!("{errors} in {}; hearthd would not start with this configuration", directory.display()),
+            format!("{errors} in {}; hearthd would refuse this configuration", directory.display()),
         ));
     };
 

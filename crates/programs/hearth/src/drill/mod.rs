@@ -35,6 +35,8 @@ pub(crate) use cable::{WithdrawOptions, disconnect_interface};
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 /// The time limit for the cluster to return to its state before a step.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The shortest time for which a step waits for the service to respond again, however low `--allowed` is.
+const MIN_RECOVERY_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub(crate) struct DrillOptions {
@@ -343,9 +345,9 @@ impl Drill<'_> {
     fn run_step(&self, step: &'static str, text: &str, action: impl FnOnce() -> anyhow::Result<()>) -> StepOutcome {
         let started = Instant::now();
         let mut failure_reason = action().err().map(|error| format!("{error:#}"));
-        // The interruption lasts until the next response, so wait for that.
-        let finished = Instant::now();
-        while !self.client.has_response_since(finished) && finished.elapsed() < SETTLE_TIMEOUT {
+        // The interruption lasts until the next response. Waiting beyond the limit would only delay the move back.
+        let (finished, limit) = (Instant::now(), Duration::from_millis(self.options.allowed).max(MIN_RECOVERY_WAIT));
+        while !self.client.has_response_since(finished) && finished.elapsed() < limit {
             std::thread::sleep(Duration::from_millis(10));
         }
 

@@ -150,6 +150,9 @@ fn describe_pauses(socket: &Path, config: &Config, trace: &DryRunTrace) -> Resul
             .or_insert(spec.id.as_str());
     }
 
+    // The time for a resource that is only stopped or only started is unknown.
+    let is_complete = ids(OpAction::Stop).chain(ids(OpAction::Start)).all(|id| restarted.contains(id));
+    let bound = if is_complete { "about" } else { "at least" };
     let line = |(unit, members): (&&str, &BTreeMap<_, &str>)| {
         let mut duration = Duration::ZERO;
         for member in members.values().take(MAX_TIMELINE_QUERIES) {
@@ -158,7 +161,7 @@ fn describe_pauses(socket: &Path, config: &Config, trace: &DryRunTrace) -> Resul
         Ok(match duration {
             Duration::ZERO => format!("{unit}, for one stop and start"),
             _ => format!(
-                "{unit}, about {} (its last stop and start)",
+                "{unit}, {bound} {} (its last stop and start)",
                 clock::format_duration_ms(duration.as_millis() as u64)
             ),
         })
