@@ -8,6 +8,9 @@
 //! once the cluster state has those attributes, and takes effect once the receiver has applied the log equally far.
 //! This matters because MariaDB's agent names the new primary in an attribute, which the other instances read when they
 //! are notified of the promotion.
+//!
+//! An instance that is starting during a promotion was started without a primary. It is notified after its start, or it would never
+//! replicate. The promotion does not wait for that.
 
 use crate::agreement::Agreement;
 use crate::agreement::message::{CloneNotice, LogPosition, PeerMessage, applied_position};
@@ -266,6 +269,10 @@ impl Resources {
         let (cluster, now) = (cx.cluster, cx.now);
         let mut due: VecDeque<HeldNotice> = VecDeque::new();
         for held in std::mem::take(&mut self.notices.held) {
+            if !held.is_delivered && is_promotion(&held.notice) && self.is_instance_starting(cluster, &held.notice) {
+                self.notices.hold_until_started(cluster, agreement, held);
+                continue;
+            }
             let must_wait = match held.is_delivered {
                 true => !self.attributes.are_changes_committed(cluster, now),
                 false => applied_position(cluster) < held.notice.position,
@@ -293,6 +300,11 @@ impl Resources {
         }
     }
 
+    fn is_instance_starting(&self, cluster: &Cluster, notice: &CloneNotice) -> bool {
+        self.executor.local_state(&Instance::OnNode(cluster.local().as_str()).id(&notice.primitive))
+            == LocalState::Starting
+    }
+
     /// Sends the outgoing notification at `index` to the nodes that have not acknowledged it. Returns true once it is
     /// complete.
     fn advance_outgoing_notice(&mut self, cx: &mut Context<'_>, agreement: &mut Agreement, index: usize) -> bool {
@@ -306,7 +318,12 @@ impl Resources {
 
         let is_new = outgoing.unacknowledged.is_none();
         if is_new {
-            if !self.attributes.are_changes_committed(cluster, now) && now < outgoing.since + ATTRIBUTE_TIMEOUT {
+            // An instance that starts after this notification must find the new primary in the cluster state.
+            let awaits_report = is_promotion(&outgoing.notice)
+                && outgoing.notice.is_done
+                && self.executor.unconfirmed_reports().next().is_some();
+            let is_committed = !awaits_report && self.attributes.are_changes_committed(cluster, now);
+            if !is_committed && now < outgoing.since + ATTRIBUTE_TIMEOUT {
                 return false;
             }
             outgoing.notice.position = applied_position(cluster);
@@ -315,10 +332,11 @@ impl Resources {
         let mut unacknowledged = outgoing.unacknowledged.take().unwrap_or_else(|| {
             let all_instances =
                 cluster.cluster_state().map(|state| clone_instances(cluster, state, &outgoing.notice.primitive));
-            let active = all_instances
-                .into_iter()
-                .flatten()
-                .filter(|instance| instance.is_active || instance.node == cluster.local());
+            let active = all_instances.into_iter().flatten().filter(|instance| {
+                instance.is_active
+                    || instance.node == cluster.local()
+                    || (instance.may_be_active && is_promotion(&outgoing.notice))
+            });
             active.filter_map(|instance| Some((instance.node.clone(), incarnation_of(instance.node)?))).collect()
         });
         unacknowledged.retain(|node, incarnation| {
@@ -415,7 +433,22 @@ impl Resources {
     }
 }
 
+fn is_promotion(notice: &CloneNotice) -> bool {
+    notice.operation == "promote"
+}
+
 impl CloneNotices {
+    /// Acknowledges a peer's notification, and keeps it as one that this node has sent to itself.
+    fn hold_until_started(&mut self, cluster: &Cluster, agreement: &mut Agreement, mut held: HeldNotice) {
+        if held.from != *cluster.local() {
+            self.acknowledge_notice(cluster, agreement, &held.from, &held.notice);
+            self.last_number += 1;
+            held.from = cluster.local().clone();
+            (held.notice.incarnation, held.notice.number) = (cluster.incarnation(), self.last_number);
+        }
+        self.held.push(held);
+    }
+
     /// Remembers a demotion until the promotion that follows it, unless the demoted instance stops. After a stop the promotion is a
     /// failover: PAF would otherwise wait for a shutdown checkpoint that never comes, and refuse every promotion.
     fn track_switchover(&mut self, notice: &CloneNotice) {

@@ -8,6 +8,8 @@ use hearth_types::{Instance, NodeName, NotifyList, OpAction, ResourceId};
 pub(super) struct NodeInstance<'a> {
     pub(super) node: &'a NodeName,
     pub(super) is_active: bool,
+    /// True if the instance is active, or may be starting.
+    pub(super) may_be_active: bool,
     is_promoted: bool,
 }
 
@@ -56,7 +58,13 @@ pub(super) fn clone_instances<'a>(
         state.model.resource(&id)?;
         let is_alive = node == cluster.local() || cluster.members().is_alive(node);
         let is_running = |id: &ResourceId| is_alive && is_active(state, id, node);
-        Some(NodeInstance { node, is_active: is_running(&id), is_promoted: roles.iter().any(is_running) })
+        let may_be_active = is_alive && state.active_flag(&id, node).is_some();
+        Some(NodeInstance {
+            node,
+            is_active: is_running(&id),
+            may_be_active,
+            is_promoted: roles.iter().any(is_running),
+        })
     };
     state.node_order.iter().filter_map(instance).collect()
 }

@@ -2,6 +2,7 @@
 
 use crate::stories::crm_cluster::cluster;
 use hearth_api::{AttributeScope, Request};
+use hearth_sim::agent::AgentFault;
 use hearth_sim::disk::DiskMode;
 use hearth_sim::layout::ms;
 use hearth_sim::{Act, Simulator, Site, timeline};
@@ -81,6 +82,34 @@ fn a_promotion_sees_the_attributes_set_by_pre_promote_notifications() {
         set_attribute_slowly(&mut world, old, "position");
         wait_for(&mut world, "the new primary is promoted", |site| is_promoting(site, new));
         assert!(sees_attribute(&world.site, new, "position"), "seed {seed}");
+    }
+}
+
+/// Harm: a replica was started without a primary, misses the promotion, and never replicates. The new primary then waits for ever
+/// for a replica to confirm its commits.
+#[test]
+fn an_instance_that_is_restarting_during_a_promotion_is_notified_after_its_start() {
+    let mut world = cluster(NOTIFYING_CLONE_CRM, 3, 1, None);
+    world.run(ms(3000));
+    let old = world.site.running_on(&PROMOTED_ID.into())[0];
+    let (new, replica) = ((old + 1) % 3, (old + 2) % 3);
+    let resource = format!("db@{}", world.site.name(replica));
+    let is_starting = |site: &Site| site.hosts[replica].ops.values().any(|op| op.action == OpAction::Start);
+
+    world.act(&Act::Agent { node: replica, resource: resource.clone(), fault: Some(AgentFault::Overruns) });
+    world.act(&Act::ResourceDies { node: replica, resource });
+    assert!(world.run_until(world.site.now + ms(120_000), is_starting));
+    let to = Some(world.site.name(new).to_owned());
+    world.request(old, Request::Move { name: Some("dbs:promoted".to_owned()), from: None, to, wait: false });
+    wait_for(&mut world, "the promotion is complete", |site| is_notified(site, old, "post", "promote"));
+    assert!(is_starting(&world.site), "the start has ended, so the test proves nothing");
+
+    for kind in ["pre", "post"] {
+        assert!(
+            world.run_until(world.site.now + ms(120_000), |site| is_notified(site, replica, kind, "promote")),
+            "{kind}"
+        );
+        assert_eq!(notified_nodes(&world.site, replica, "promote"), world.site.name(new));
     }
 }
 
