@@ -425,8 +425,10 @@ impl JournalChecker {
         if !self.activity.stops.iter().any(|stop| stop.instance == *started) {
             return;
         }
+        let now = self.now;
+        let is_unnoticed = |phase| matches!(phase, InstancePhase::Lost(known_at) if known_at.is_none_or(|at| at > now));
         for edge in self.binding_edges.iter().filter(|edge| started.is_instance_of(&edge.first) && !edge.same_node) {
-            if self.predecessors(edge, started.node).any(|(_, state)| state.phase == InstancePhase::Lost(None)) {
+            if self.predecessors(edge, started.node).any(|(_, state)| is_unnoticed(state.phase)) {
                 self.states.values_mut().for_each(|state| state.broken_edges.retain(|broken| broken != edge));
             }
         }

@@ -56,6 +56,7 @@ const AS_DRAWN: &[(u64, &str)] = &[
     ),
     (7_200_001_783, "a dependent stops for a move of its predecessor that an unmanaged dependent prevents"),
     (7_300_002_110, "the checker overlooks the move of a clone that only its colocation limits to one node"),
+    (7_300_007_029, "the checker expects the daemons to know of a power loss before deadtime has passed"),
     (7_000_008_143, "the same happens with a single promotable clone"),
     (7_000_005_033, "the checker expects an instance on a node that bans the clone with which it is colocated"),
     (6_800_000_124, "a group stays down, although the group that it avoids has left the node without ping nodes"),
