@@ -105,7 +105,7 @@ pub fn thousand_reloads() {
     install_script(&node, "alert", SUCCEEDING_SCRIPT);
     write_files(&node, 0);
 
-    node.start_with_one_arena();
+    node.start_with_compact_heap();
     wait_for("the absent peer is confirmed off", || {
         matches!(node.request(&Request::ConfirmOff { node: "beta".into() })?, Reply::Done { .. }).then_some(())
     });

@@ -74,10 +74,10 @@ impl TestNode {
         );
     }
 
-    /// Starts the daemon with a single malloc arena. Otherwise each thread that the pool happens to add brings an arena
-    /// of its own, whose memory looks like a leak.
-    pub fn start_with_one_arena(&mut self) {
-        self.spawn("daemon", "-", &[("MALLOC_ARENA_MAX", "1".as_ref())]);
+    /// Starts the daemon with a single malloc arena, and with mappings of their own for large buffers. Otherwise the arenas of new
+    /// threads and the freed buffers in the heap look like a leak.
+    pub fn start_with_compact_heap(&mut self) {
+        self.spawn("daemon", "-", &[("MALLOC_ARENA_MAX", "1".as_ref()), ("MALLOC_MMAP_THRESHOLD_", "32768".as_ref())]);
     }
 
     /// Starts the node with a state directory of `disk_size`, in the syntax of tmpfs. `-` means no limit.
