@@ -80,6 +80,23 @@ fn cable_drill_moves_the_group_to_the_standby_and_back() {
     assert!(!tables.contains("hearth-drill"), "{tables}");
 }
 
+/// Harm: the standby's firewall drops the service's port, and the drill leaves the group there for a minute.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn drill_moves_a_silent_service_back_without_waiting_a_minute() {
+    let testbed = Testbed::start_with_address("");
+    let rules = "table inet firewall { chain input { type filter hook input priority 0; tcp dport 694 drop; }; }";
+    testbed.cluster.lab.host("b").unwrap().run(&["nft", rules]).unwrap();
+    let output = run_drill(&testbed, &[]);
+
+    let steps = parse_steps(&output);
+    assert_eq!(steps[0], ("move".to_owned(), Some("the limit is 5000 ms".to_owned()), None), "{output:?}");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(report["steps"][0]["waited_ms"].as_u64().unwrap() < 60_000, "{report}");
+    assert!(!output.status.success(), "{output:?}");
+    testbed.wait_until_settled("a");
+}
+
 /// Harm: a drill that cuts the only heartbeat path causes split-brain.
 #[test]
 #[ignore = "needs root: ./run test"]
