@@ -184,12 +184,11 @@ impl Executor {
 
     /// Returns true if `on-fail=stop` keeps this resource, or an earlier member of its group, from starting again.
     pub(crate) fn is_group_halted(&self, resource: &LocalResource) -> bool {
-        let is_needed = |other: &LocalResource| other.group == resource.group && other.position <= resource.position;
+        let mut members = self.members_of_group(&resource.group).filter_map(|id| Some((id, self.resources.get(id)?)));
         self.failure_policy.uses_response(OnFail::Stop)
-            && self
-                .resources
-                .iter()
-                .any(|(id, other)| is_needed(other) && self.find_halting_failure(id, other).is_some())
+            && members.any(|(id, other)| {
+                other.position <= resource.position && self.find_halting_failure(id, other).is_some()
+            })
     }
 
     /// Returns the resource whose failure under `on-fail=stop` prevents this one from starting: the resource itself,

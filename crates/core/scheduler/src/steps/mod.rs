@@ -307,7 +307,7 @@ impl<'a> Planner<'a> {
             }
             return (self.assignment_reason(group), Some(format!("it {description}")));
         }
-        // The maintenance of a node no longer applies to a group that has left it.
+        // The maintenance of a node covers only the groups that are on it, so another node may start this one.
         let state = &self.cluster_state;
         let is_due_to_node = state.maintenance.nodes.contains_key(node) || is_in_maintenance(state, self.view, node);
         self.release_from_leaving_node(group, node, (!is_due_to_node).then_some(description))
