@@ -161,6 +161,12 @@ impl Simulator {
             self.schedule_release(node, &event.subject, ms(1));
         }
 
+        if event.name == "node-lost"
+            && let Some(lost) = self.site.nodes().find(|other| self.site.name(*other) == event.subject)
+        {
+            self.append_journal(crate::crm::JournalFact::DeclaredLost(lost));
+        }
+
         self.site.hosts[node].disk.is_restored &= event.name != "epoch-began";
         let host = &self.site.hosts[node];
         let logged = crate::host::LoggedEvent { at: self.site.now, incarnation: host.incarnation, event };

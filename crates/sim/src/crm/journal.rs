@@ -87,6 +87,8 @@ pub enum JournalFact {
     DaemonExited(usize),
     /// This node lost power.
     PowerLost(usize),
+    /// A daemon declared this node lost.
+    DeclaredLost(usize),
     /// A daemon requested that a fence device switch this node off.
     Fenced(usize),
 }
@@ -119,6 +121,7 @@ impl JournalFact {
             | JournalFact::FoundStopped(_)
             | JournalFact::DaemonKilled(_)
             | JournalFact::DaemonExited(_)
+            | JournalFact::DeclaredLost(_)
             | JournalFact::Fenced(_) => return None,
         })
     }

@@ -146,6 +146,8 @@ pub struct JournalChecker {
     in_node_maintenance: BTreeSet<String>,
     /// The nodes that have no power or are shutting down.
     down_nodes: BTreeSet<usize>,
+    /// The nodes that have lost power, and that no daemon has declared lost yet.
+    silent_nodes: BTreeSet<usize>,
     /// The nodes that completed their shutdown before they could know that all others would follow.
     exited_nodes: BTreeSet<usize>,
     /// The nodes that may lose their lease.
@@ -171,6 +173,7 @@ impl JournalChecker {
             failed_promotions: BTreeSet::new(),
             in_node_maintenance: BTreeSet::new(),
             down_nodes: BTreeSet::new(),
+            silent_nodes: BTreeSet::new(),
             exited_nodes: BTreeSet::new(),
             isolated_nodes: BTreeSet::new(),
             outage: None,
@@ -293,12 +296,15 @@ impl JournalChecker {
                     .for_each(|role| self.mark_lost(&instance.in_role(role), None));
             }
             JournalFact::PowerLost(node) => {
-                self.down_nodes.insert(*node);
+                if self.down_nodes.insert(*node) {
+                    self.silent_nodes.insert(*node);
+                }
                 self.running_actions.retain(|(_, other), _| other != node);
                 let instances: Vec<Instance> =
                     self.states.keys().filter(|instance| instance.node == *node).cloned().collect();
                 instances.iter().for_each(|instance| self.mark_lost(instance, Some(entry.at + NODE_LOSS_KNOWN_AFTER)));
             }
+            JournalFact::DeclaredLost(node) => _ = self.silent_nodes.remove(node),
             JournalFact::DaemonKilled(node) => {
                 self.running_actions.retain(|(_, other), _| other != node);
                 for (_, state) in self.states.iter_mut().filter(|(instance, _)| instance.node == *node) {
@@ -315,6 +321,7 @@ impl JournalChecker {
             }
             JournalFact::DaemonStarted(node) => {
                 self.exited_nodes.remove(node);
+                self.silent_nodes.remove(node);
                 if self.down_nodes.remove(node) {
                     self.states.retain(|instance, state| instance.node != *node || state.is_active());
                 }
@@ -425,10 +432,9 @@ impl JournalChecker {
         if !self.activity.stops.iter().any(|stop| stop.instance == *started) {
             return;
         }
-        let now = self.now;
-        let is_unnoticed = |phase| matches!(phase, InstancePhase::Lost(known_at) if known_at.is_none_or(|at| at > now));
+        let is_unnoticed = |(instance, state): (&Instance, &InstanceState)| matches!(state.phase, InstancePhase::Lost(at) if at.is_none() || self.silent_nodes.contains(&instance.node));
         for edge in self.binding_edges.iter().filter(|edge| started.is_instance_of(&edge.first) && !edge.same_node) {
-            if self.predecessors(edge, started.node).any(|(_, state)| is_unnoticed(state.phase)) {
+            if self.predecessors(edge, started.node).any(is_unnoticed) {
                 self.states.values_mut().for_each(|state| state.broken_edges.retain(|broken| broken != edge));
             }
         }
