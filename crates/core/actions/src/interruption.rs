@@ -88,8 +88,7 @@ impl Solver<'_> {
             let Some(member) = self.slot_on(previous, node).map(|member| &self.slots[member]) else {
                 return Some(previous);
             };
-            let is_stable = member.instance.phase == Phase::Running && (member.stop.is_none() || member.is_frozen);
-            if is_stable { member.down_member } else { Some(previous) }
+            if member.keeps_running(member.stop.is_some()) { member.down_member } else { Some(previous) }
         });
 
         let slot = &mut self.slots[slot];
@@ -170,7 +169,9 @@ impl Solver<'_> {
             }
             // The later members of the group have causes of their own.
             Some(StopCause::Placement)
-                if !matches!(instance.phase, Phase::Stopped | Phase::Unknown) && !instance.is_migrating =>
+                if !matches!(instance.phase, Phase::Stopped | Phase::Unknown)
+                    && !instance.is_migrating
+                    && slot.held_by.is_none() =>
             {
                 effect |= Interruption { by_node: is_local, by_planner: !is_local, is_unplanned: false };
             }
@@ -186,7 +187,7 @@ impl Solver<'_> {
         let slot = &mut self.slots[index];
         let instance = slot.instance;
         let has_stop = instance.is_active() && (slot.cause.is_some() || slot.loss.is_some());
-        let stays_up = instance.phase == Phase::Running && (!has_stop || slot.is_frozen);
+        let stays_up = slot.keeps_running(has_stop);
         let has_start = instance.phase == Phase::Starting || (slot.is_expected_to_run() && !stays_up);
 
         slot.is_frozen &= has_stop;

@@ -36,7 +36,9 @@ impl Solver<'_> {
                     waits.into_iter().partition(|wait| self.follows_ranks(stop, wait));
                 self.breakable_waits.extend(breakable.into_iter().map(|wait| (stop, wait)));
 
-                let waits: Vec<Wait> = waits.into_iter().filter(|wait| !self.is_skipped_to_leave(slot, wait)).collect();
+                let held = |resource| Wait { kind: BlockerKind::Dependent, resource, slot: None, action: Action::Stop };
+                let waits = waits.into_iter().filter(|wait| !self.is_skipped_to_leave(slot, wait));
+                let waits: Vec<Wait> = waits.chain(self.slots[slot].held_by.map(held)).collect();
                 let is_possible = self.can_act(slot)
                     && !self.slots[slot].is_frozen
                     && waits.iter().all(|wait| self.can_complete(wait));

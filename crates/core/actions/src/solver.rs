@@ -1,5 +1,6 @@
 //! The working data for evaluating one component, and the sequence of the passes over it.
 
+use alloc::collections::BTreeMap;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::{BitOrAssign, Range};
@@ -8,7 +9,7 @@ use hearth_model::graph::Action;
 use hearth_types::NodeName;
 
 use crate::topology::{Need, Resource, Topology};
-use crate::{BlockerKind, Instance, Phase, StopCause, Verdict};
+use crate::{BlockerKind, Instance, Phase, Presence, StopCause, Verdict};
 
 /// An action of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +59,8 @@ pub(crate) struct Slot<'a> {
     pub is_up: bool,
     /// True if it would have to stop, but Hearth may not stop it.
     pub is_frozen: bool,
+    /// The dependent that cannot stop, as a resource, if that postpones a move. The stop stays pending, but interrupts nothing.
+    pub held_by: Option<usize>,
     pub start: Option<Node>,
     pub stop: Option<Node>,
 }
@@ -79,7 +82,7 @@ pub(crate) struct Solver<'a> {
 /// Returns the verdicts for each resource of a component.
 pub(crate) fn solve(topology: &Topology, members: &[usize], instances: &[Vec<Instance>]) -> Vec<Vec<Verdict>> {
     let mut solver = Solver::new(topology, members, instances, &[]);
-    let postponed = solver.impossible_changes();
+    let postponed = solver.postponed_stops();
     if !postponed.is_empty() {
         solver = Solver::new(topology, members, instances, &postponed);
     }
@@ -104,6 +107,12 @@ impl Slot<'_> {
             || (instance.is_assigned && instance.phase != Phase::Running && self.cause == Some(StopCause::Placement))
     }
 
+    /// Returns true if the instance is running, and has no stop that Hearth may perform.
+    pub(crate) fn keeps_running(&self, has_stop: bool) -> bool {
+        let is_held = self.held_by.is_some() && !self.loss.is_some();
+        self.instance.phase == Phase::Running && (!has_stop || self.is_frozen || is_held)
+    }
+
     /// Returns true if the instance will certainly stop.
     pub(crate) fn must_stop(&self) -> bool {
         self.stop.is_some() && !self.is_frozen && (self.cause != Some(StopCause::Undecided) || self.loss.is_some())
@@ -118,8 +127,8 @@ impl Wait {
 }
 
 impl<'a> Solver<'a> {
-    /// Derives the pending actions, and which stops can happen. `postponed` holds the slots whose change is not applied, each
-    /// with the resource that prevents it.
+    /// Derives the pending actions, and which stops can happen. `postponed` is the result of
+    /// [`Solver::postponed_stops`].
     fn new(
         topology: &'a Topology,
         members: &'a [usize],
@@ -141,12 +150,18 @@ impl<'a> Solver<'a> {
                 down_member: None,
                 is_up: false,
                 is_frozen: false,
+                held_by: None,
                 start: None,
                 stop: None,
             }));
         }
         offsets.push(slots.len());
-        postponed.iter().for_each(|(slot, _)| slots[*slot].cause = None);
+        for (slot, dependent) in postponed {
+            match slots[*slot].cause {
+                Some(StopCause::Placement) => slots[*slot].held_by = Some(*dependent),
+                _ => slots[*slot].cause = None,
+            }
+        }
 
         let has_stopping_dependent = vec![false; members.len()];
         let mut solver =
@@ -156,20 +171,41 @@ impl<'a> Solver<'a> {
         solver
     }
 
-    /// Returns the instances that cannot restart for a changed definition, each with the resource that prevents it. Their other
-    /// dependents would be down for as long as that lasts.
-    fn impossible_changes(&self) -> Vec<(usize, usize)> {
+    /// Returns the instances that cannot move, or cannot restart for a changed definition, each with the resource that prevents
+    /// it. Their other dependents would be down for as long as that lasts.
+    fn postponed_stops(&self) -> Vec<(usize, usize)> {
         let obstacle = |slot: &usize| {
             let waits = &self.slots[*slot].stop.as_ref()?.waits;
             waits.iter().find(|wait| !self.can_complete(wait))?.slot
         };
-        let is_changed =
-            |slot: &usize| self.slots[*slot].cause == Some(StopCause::Change) && !self.slots[*slot].loss.is_some();
-        let root_obstacle = |slot: usize| {
-            let root = core::iter::successors(obstacle(&slot), obstacle).last()?;
-            Some((slot, self.slots[root].resource))
-        };
-        (0..self.slots.len()).filter(is_changed).filter_map(root_obstacle).collect()
+        let root_obstacle = |slot: usize| Some(&self.slots[core::iter::successors(obstacle(&slot), obstacle).last()?]);
+
+        let mut postponed = BTreeMap::new();
+        for (index, slot) in self.slots.iter().enumerate() {
+            let dependent = if self.is_moving(index) {
+                // A silent node will soon return or be lost. The rest of a group stays with its earlier members.
+                let root = root_obstacle(index).filter(|root| root.instance.presence == Presence::Online);
+                let earlier = self.resource_of(index).previous.and_then(|it| self.slot_on(it, &slot.instance.node));
+                root.map(|root| root.resource).or_else(|| postponed.get(&earlier?).copied())
+            } else if slot.cause == Some(StopCause::Change) && !slot.loss.is_some() {
+                root_obstacle(index).map(|root| root.resource)
+            } else {
+                None
+            };
+            postponed.extend(dependent.map(|dependent| (index, dependent)));
+        }
+        postponed.into_iter().collect()
+    }
+
+    /// Returns true if the planner is about to withdraw a running instance in order to start it on another node.
+    fn is_moving(&self, slot: usize) -> bool {
+        let Slot { resource, instance, cause, .. } = self.slots[slot];
+        self.topology.observer.is_none()
+            && (cause, instance.phase, instance.presence)
+                == (Some(StopCause::Placement), Phase::Running, Presence::Online)
+            && instance.is_assigned
+            && !instance.is_migrating
+            && self.slots_of(resource).any(|other| other != slot && self.slots[other].instance.is_wanted)
     }
 
     pub(crate) fn resource_of(&self, slot: usize) -> &'a Resource {

@@ -87,13 +87,13 @@ pub struct Verdict {
     pub has_no_predecessor: bool,
     /// True if the planner must withdraw the instance because of a lost predecessor.
     pub must_be_withdrawn: bool,
-    /// A dependent that cannot stop, and so prevents a restart for a changed definition.
+    /// A dependent that cannot stop, and so prevents a move, or a restart for a changed definition.
     pub postponed_by: Option<ResourceId>,
 }
 
 impl Solver<'_> {
-    /// Returns the verdicts for each resource, by rank. `postponed` holds the slots whose change is not applied, each with the
-    /// resource that prevents it.
+    /// Returns the verdicts for each resource, by rank. `postponed` holds the slots whose move or change must wait, each with
+    /// the resource that prevents it.
     pub(crate) fn verdicts(&self, postponed: &[(usize, usize)]) -> Vec<Vec<Verdict>> {
         let mut actions: Vec<Option<PendingAction>> = vec![None; 2 * self.slots.len()];
         let mut can_lead = vec![false; actions.len()];

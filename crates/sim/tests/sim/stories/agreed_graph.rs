@@ -100,3 +100,29 @@ fn the_order_of_a_removed_resource_survives_a_restart_of_the_daemon() {
         }
     }
 }
+
+/// Harm: a service stops for the move of its predecessor, which an unmanaged resource prevents, and stays down.
+#[test]
+fn no_dependent_stops_for_a_ban_that_an_unmanaged_resource_blocks() {
+    let crm = "primitive disk ocf:heartbeat:Dummy\nprimitive nfs ocf:heartbeat:Dummy\ngroup g disk nfs\n\
+               primitive web ocf:heartbeat:Dummy\n\
+               location k g 50: c\nlocation l g 100: a\nlocation m web 100: b\nlocation n db 100: b\n\
+               order o Mandatory: g web\norder p Mandatory: disk db\nprimitive db ocf:heartbeat:Dummy";
+    for ban in ["node a attributes standby=on", "location ban g -inf: a"] {
+        let mut layout = layout(&format!("{crm}\n"), 3);
+        let unmanaged = layout.add_crm(&format!("{crm} meta is-managed=false\n"));
+        let blocked = layout.add_crm(&format!("{crm} meta is-managed=false\n{ban}\n"));
+        let managed = layout.add_crm(&format!("{crm}\n{ban}\n"));
+        let mut world = Simulator::with_healthy_cluster(layout, 1, None);
+        let mut locations_after = |variant| {
+            world.run(ms(3000));
+            (0..3).for_each(|node| world.act(&Act::Reload(node, variant)));
+            world.run(ms(10_000));
+            ["nfs", "web", "db"].map(|id| world.site.running_on(&id.into()))
+        };
+
+        assert_eq!(locations_after(unmanaged), [vec![0], vec![1], vec![1]], "{ban}");
+        assert_eq!(locations_after(blocked), [vec![0], vec![1], vec![1]], "{ban}");
+        assert_eq!(locations_after(managed), [vec![2], vec![1], vec![1]], "{ban}");
+    }
+}
