@@ -32,7 +32,9 @@ enum ConditionFinding {
     Holds(String),
     /// The condition does not hold. The text is the alert to send if it held before.
     Cleared(String),
-    /// The status is inconclusive, for example while a group is being restarted.
+    /// A group is stopping or starting. That is not reported, but the time counts if the start fails.
+    Pending,
+    /// The status is inconclusive.
     Unknown,
 }
 
@@ -50,10 +52,11 @@ impl ConditionTracker {
             // Each node sees its own heartbeat paths. Everything else is the same on all nodes, so only one reports it.
             let is_sender = matches!(condition, Condition::LinkDown(_)) || is_reporting_node(status);
             let mut send = |holds, text| alerts.push(Input::Condition { condition: condition.clone(), holds, text });
+            let new = ObservedCondition { since: now, is_confirmed: false, is_alert_sent: false };
             match (finding, before.remove(&condition)) {
+                (ConditionFinding::Pending, previous) => _ = self.0.insert(condition, previous.unwrap_or(new)),
                 (ConditionFinding::Holds(text), previous) => {
-                    let mut observed =
-                        previous.unwrap_or(ObservedCondition { since: now, is_confirmed: false, is_alert_sent: false });
+                    let mut observed = previous.unwrap_or(new);
                     observed.is_confirmed = now.since(observed.since) >= CONFIRM_AFTER;
                     if observed.is_confirmed && is_sender && !std::mem::replace(&mut observed.is_alert_sent, true) {
                         send(true, text);
@@ -125,6 +128,7 @@ fn group_finding(status: &Status, group: &GroupView) -> ConditionFinding {
         (Some(GroupHealth::Ok | GroupHealth::Unmanaged), Some(node)) => {
             ConditionFinding::Cleared(format!("{label} is running again, on {node}."))
         }
+        (Some(GroupHealth::Changing), _) => ConditionFinding::Pending,
         (Some(GroupHealth::Disabled), _) => ConditionFinding::Cleared(format!("{label} is now stopped on purpose.")),
         _ => ConditionFinding::Unknown,
     }
@@ -183,7 +187,8 @@ mod tests {
         );
         let sent = alert_texts(&[(0, &down), (10, &down), (20, &down), (21, &starting), (22, &up), (40, &up)]);
         assert_eq!(sent, ["shop is down: b is down.", "shop is running again, on a."]);
-        assert_eq!(alert_texts(&[(0, &down), (9, &starting), (12, &down), (20, &up)]), [""; 0]);
+        assert_eq!(alert_texts(&[(0, &down), (9, &starting), (30, &starting), (31, &up), (32, &down)]), [""; 0]);
+        assert_eq!(alert_texts(&[(0, &starting), (12, &down), (13, &starting), (20, &up)]), sent);
     }
 
     #[test]
