@@ -85,6 +85,7 @@ impl NodeLoss {
             reason: self.risk.as_ref().map(|risk| risk.reason(&self.node)),
             remedy: self.risk.as_ref().and_then(|risk| risk.remedy(state, group, &self.node)),
             is_configured: self.risk.as_ref().is_some_and(Risk::is_due_to_config),
+            is_uncertain: self.risk.as_ref().is_some_and(Risk::is_uncertain),
         }
     }
 }
@@ -243,7 +244,11 @@ impl LossOutcome<'_> {
     fn ping_risk(&self, successor: &NodeName) -> Option<Risk> {
         let pings = |node: &NodeName| self.inputs.cluster_state.nodes.get(node).map_or((0, 0), |info| info.ping_counts);
         let (reached, total) = pings(successor);
-        (total > 0 && reached < pings(self.lost).0).then(|| Risk::FewPings { node: successor.clone(), reached, total })
+        (total > 0 && reached < pings(self.lost).0).then(|| Risk::FewerPings {
+            node: successor.clone(),
+            reached,
+            total,
+        })
     }
 
     /// Returns true if MariaDB would have no primary yet. Its agent scores the replicas only after the primary has gone.

@@ -31,8 +31,10 @@ pub enum Risk {
     WatchdogUnarmed,
     /// Too few voters would be left.
     NoQuorum,
-    /// A node reaches too few ping nodes for the tiebreaker, or fewer than the lost node.
+    /// A node reaches too few ping nodes for the tiebreaker.
     FewPings { node: NodeName, reached: u16, total: u16 },
+    /// A node reaches fewer ping nodes than the lost node.
+    FewerPings { node: NodeName, reached: u16, total: u16 },
     /// A node cannot use the disk of the tiebreaker.
     NoDiskLock { node: NodeName },
     /// A node has an obstacle. The text is phrased to follow the node's name.
@@ -65,6 +67,14 @@ impl Risk {
         )
     }
 
+    /// Returns true if the failover would be attempted, and might succeed.
+    pub fn is_uncertain(&self) -> bool {
+        matches!(
+            self,
+            Risk::AgentElects | Risk::FewerPings { .. } | Risk::Unready { .. } | Risk::LastStartFailed { .. }
+        )
+    }
+
     /// Describes the risk as a clause.
     pub fn reason(&self, lost: &NodeName) -> String {
         match self {
@@ -81,7 +91,9 @@ impl Risk {
             Risk::FenceDeviceFails { node, device } => format!("the fence device {device} does not work on {node}"),
             Risk::WatchdogUnarmed => format!("the watchdog of {lost} is not armed"),
             Risk::NoQuorum => "the cluster would lose quorum".into(),
-            Risk::FewPings { node, reached, total } => format!("{node} reaches only {reached} of {total} ping nodes"),
+            Risk::FewPings { node, reached, total } | Risk::FewerPings { node, reached, total } => {
+                format!("{node} reaches only {reached} of {total} ping nodes")
+            }
             Risk::NoDiskLock { node } => format!("{node} cannot use the tiebreaker disk"),
             Risk::StandbyObstacle { node, text } => format!("{node} {text}"),
             Risk::Unready { node, reason } => format!("{node} is not ready ({reason})"),
@@ -116,7 +128,9 @@ impl Risk {
             Risk::FenceDeviceFails { node, .. } => format!("Repair it, then run `hearth fence test {lost}` on {node}."),
             Risk::WatchdogUnarmed => format!("`hearth status` on {lost} shows the error."),
             Risk::NoQuorum => "Bring the other nodes back up.".into(),
-            Risk::FewPings { node, .. } => format!("Check the network of {node} and the `ping` lines of ha.cf."),
+            Risk::FewPings { node, .. } | Risk::FewerPings { node, .. } => {
+                format!("Check the network of {node} and the `ping` lines of ha.cf.")
+            }
             Risk::NoDiskLock { node } => format!("`hearth status` on {node} shows the error."),
             Risk::StandbyObstacle { node, .. } => return standby_remedy(state, group, node),
             Risk::Unready { .. } => "Fix the cause; `hearth drill --dry-run` repeats the tests.".into(),

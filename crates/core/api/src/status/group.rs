@@ -72,6 +72,9 @@ pub struct LossView {
     /// True if the reason follows from the configuration alone, and not from a fault or a command.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_configured: bool,
+    /// True if the failover would be attempted despite the reason, and might succeed.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_uncertain: bool,
 }
 
 impl LossView {
@@ -79,8 +82,9 @@ impl LossView {
     pub fn describe_for_group(&self, label: &str) -> String {
         let LossView { node, successor, reason, remedy, .. } = self;
         let remedy = remedy.as_ref().map(|remedy| format!(" {remedy}")).unwrap_or_default();
+        let verb = if self.is_uncertain { "might" } else { "would" };
         match (reason, successor) {
-            (Some(reason), _) => format!("{label} would not survive the loss of {node}: {reason}.{remedy}"),
+            (Some(reason), _) => format!("{label} {verb} not survive the loss of {node}: {reason}.{remedy}"),
             (None, Some(successor)) => format!("If {node} fails, {label} will move to {successor}."),
             (None, None) => format!("If {node} fails, the other instances of {label} will keep running."),
         }
