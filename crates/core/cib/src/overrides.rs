@@ -138,11 +138,11 @@ impl ClusterState {
     }
 }
 
-/// Formats the change as its command line, such as `node standby web1`.
+/// Formats the change as its command line, such as `node drain web1`.
 impl fmt::Display for Override {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Override::Standby(node) => write!(f, "node standby {node}"),
+            Override::Standby(node) => write!(f, "node drain {node}"),
             Override::Online(node) => write!(f, "node online {node}"),
             Override::Disable(names) => write!(f, "resource stop {}", names.join(", ")),
             Override::Enable(names) => write!(f, "resource start {}", names.join(", ")),

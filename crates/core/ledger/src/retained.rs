@@ -318,7 +318,7 @@ mod tests {
         );
         let mut requests = (1..).map(|number| RequestId { origin: local.clone(), incarnation, number });
         let merge = log.plan_merge(&[], &LocalFiles { digest: 77, entry }, &mut || requests.next().unwrap()).unwrap();
-        assert_eq!(merge.restored_changes, ["maintenance on b", "node standby b"]);
+        assert_eq!(merge.restored_changes, ["maintenance on b", "node drain b"]);
         assert_eq!(merge.dropped_commands, ["resource stop billing"]);
     }
 }

@@ -19,11 +19,20 @@ pub(crate) struct MaintenanceCommand {
     pub since_ms: u64,
 }
 
+/// Returns the name by which operators know `subject`.
+pub(crate) fn subject_label<'a>(cluster: &'a Cluster, subject: &'a MaintenanceSubject) -> &'a str {
+    match subject {
+        MaintenanceSubject::All => "the cluster",
+        MaintenanceSubject::Node(node) => node.as_str(),
+        MaintenanceSubject::Group(group) => cluster.config().group_label(group),
+    }
+}
+
 /// Returns the command that ends the maintenance of `subject`.
-fn end_maintenance_command(subject: &MaintenanceSubject) -> String {
+fn end_maintenance_command(cluster: &Cluster, subject: &MaintenanceSubject) -> String {
     match subject {
         MaintenanceSubject::All => "`hearth maintenance off`".to_owned(),
-        named => format!("`hearth maintenance off {named}`"),
+        named => format!("`hearth maintenance off {}`", subject_label(cluster, named)),
     }
 }
 
@@ -79,7 +88,7 @@ pub(crate) fn maintenance_explanation(cluster: &Cluster, state: &ClusterState, g
             .unwrap_or_default()
     };
     covering_maintenance(state, &group.id).map_or_else(from_config, |(subject, window)| {
-        let (since, end_hint) = (describe_since(window), end_maintenance_command(&subject));
+        let (since, end_hint) = (describe_since(window), end_maintenance_command(cluster, &subject));
         format!(" It is in maintenance{since}: neither monitored nor recovered; {end_hint} ends it.")
     })
 }
@@ -115,8 +124,8 @@ pub(crate) fn refused_by_maintenance(cluster: &Cluster, groups: &[GroupId]) -> O
         return Some(refused(unmanaged.cause, Some(&format!("first {}", unmanaged.remedy)), false));
     }
     let (group, subject) = groups.iter().find_map(|group| Some((group, covering_maintenance(state, group)?.0)))?;
-    let reason = format!("{group} is in maintenance");
-    Some(refused(reason, Some(&format!("first run {}", end_maintenance_command(&subject))), false))
+    let reason = format!("{} is in maintenance", cluster.config().group_label(group));
+    Some(refused(reason, Some(&format!("first run {}", end_maintenance_command(cluster, &subject))), false))
 }
 
 /// Returns the remedy for a group that would not move to any of `others`: to end the standby or maintenance of one of
@@ -131,7 +140,9 @@ pub(crate) fn move_remedy(cluster: &Cluster, others: &BTreeSet<NodeName>) -> Str
     match maintenance
         .find(|node| others.contains(*node) && (**node == *cluster.local() || cluster.members().is_alive(node)))
     {
-        Some(node) => format!("first run {}", end_maintenance_command(&MaintenanceSubject::Node(node.clone()))),
+        Some(node) => {
+            format!("first run {}", end_maintenance_command(cluster, &MaintenanceSubject::Node(node.clone())))
+        }
         None => "see `hearth why GROUP`; after a failure, fix the cause, then run `hearth clear`".to_owned(),
     }
 }
@@ -142,7 +153,8 @@ pub(crate) fn shutdown_warnings(cluster: &Cluster) -> Vec<String> {
     let list = |matches: &dyn Fn(&GroupSpec) -> bool| {
         let down =
             state.model.groups.iter().filter(|group| !state.assignments.contains_key(&group.id) && matches(group));
-        Some(down.map(|group| group.id.as_str()).collect::<Vec<_>>().join(", ")).filter(|list| !list.is_empty())
+        let labels: Vec<&str> = down.map(|group| cluster.config().group_label(&group.id)).collect();
+        Some(labels.join(", ")).filter(|list| !list.is_empty())
     };
 
     let in_maintenance = list(&|group| state.maintenance_of(&group.id).is_some());
@@ -184,13 +196,16 @@ pub(crate) fn maintenance_notice(cluster: &Cluster) -> Option<String> {
     };
 
     let more = active_maintenance(state).count() - 1;
+    let label = subject_label(cluster, &subject);
     let headline = match (&subject, more) {
         (MaintenanceSubject::All, _) => "The cluster is in maintenance".to_owned(),
-        (named, 0) => format!("{named} is in maintenance"),
-        (named, more) => format!("{named} and {more} more are in maintenance"),
+        (_, 0) => format!("{label} is in maintenance"),
+        (_, more) => format!("{label} and {more} more are in maintenance"),
     };
-    let (since, command) =
-        (describe_since(window), end_maintenance_command(if more > 0 { &MaintenanceSubject::All } else { &subject }));
+    let (since, command) = (
+        describe_since(window),
+        end_maintenance_command(cluster, if more > 0 { &MaintenanceSubject::All } else { &subject }),
+    );
     Some(format!("{headline}{since}, without monitoring or recovery. Run {command} to end it."))
 }
 
@@ -212,6 +227,7 @@ fn validate_command(
     let subject = resolve_subject(cluster, state, command.name.as_deref())?;
     let nothing_to_do = |text: String| Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     let existing = maintenance_for(state, &subject);
+    let label = subject_label(cluster, &subject).to_owned();
 
     if command.begins {
         if !state.supports(Capability::Maintenance) {
@@ -223,28 +239,27 @@ fn validate_command(
             return Err(refused(reason, cluster.wire_version_note().as_deref(), false));
         }
         if let Some(existing) = existing {
-            return nothing_to_do(format!(
-                "Nothing to do: {subject} has been in maintenance since {}.",
-                existing.since
-            ));
+            return nothing_to_do(format!("Nothing to do: {label} has been in maintenance since {}.", existing.since));
         }
         let text = format!(
-            "Maintenance mode is on for {subject}: monitoring, recovery and moves are suspended. Run {} to end it.",
-            end_maintenance_command(&subject)
+            "Maintenance mode is on for {label}: monitoring, recovery and moves are suspended. Run {} to end it.",
+            end_maintenance_command(cluster, &subject)
         );
         return Ok((subject, text));
     }
 
     let has_own = existing.is_some() || (subject == MaintenanceSubject::All && !state.maintenance.is_empty());
     match (has_own, wider_maintenance(state, &subject)) {
-        (true, None) => return Ok((subject.clone(), format!("Maintenance mode is off for {subject}."))),
+        (true, None) => return Ok((subject, format!("Maintenance mode is off for {label}."))),
         (true, Some(wider)) => {
-            let text = format!("The maintenance of {subject} has ended, but {wider} is still in maintenance.");
+            let wider = subject_label(cluster, &wider);
+            let text = format!("The maintenance of {label} has ended, but {wider} is still in maintenance.");
             return Ok((subject, text));
         }
         (false, Some(wider)) => {
-            let reason = format!("{subject} cannot leave maintenance separately while {wider} is in maintenance");
-            return Err(refused(reason, Some(&format!("{} ends that", end_maintenance_command(&wider))), false));
+            let (remedy, wider) = (end_maintenance_command(cluster, &wider), subject_label(cluster, &wider));
+            let reason = format!("{label} cannot leave maintenance separately while {wider} is in maintenance");
+            return Err(refused(reason, Some(&format!("{remedy} ends that")), false));
         }
         (false, None) => {}
     }
@@ -267,7 +282,7 @@ fn validate_command(
     }
     nothing_to_do(match subject {
         MaintenanceSubject::All => "Nothing to do: nothing is in maintenance.".to_owned(),
-        _ => format!("Nothing to do: {subject} is not in maintenance."),
+        _ => format!("Nothing to do: {label} is not in maintenance."),
     })
 }
 
@@ -281,7 +296,7 @@ pub(crate) fn maintenance_request(
 ) -> Result<CommandProposal, Reply> {
     let (subject, text) = validate_command(cluster, writable, &command)?;
     let mode = if command.begins { "on" } else { "off" };
-    let description = format!("maintenance {mode} for {subject}");
+    let description = format!("maintenance {mode} for {}", subject_label(cluster, &subject));
 
     let request = requests.next_request(cluster);
     let window = MaintenanceRequest { by: requester.to_owned(), since: command.since, since_ms: command.since_ms };

@@ -60,7 +60,7 @@ fn node_problems(node: &NodeView) -> Vec<String> {
 
     if !node.unservable.is_empty() {
         lines.push(format!(
-            "{name}: cannot serve {}: its interface has no link (check the cable and the switch port)",
+            "{name}: cannot serve {}: its interface has no link or is flapping (check the cable and the switch port)",
             node.unservable.join(", ")
         ));
     }

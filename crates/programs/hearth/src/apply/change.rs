@@ -32,7 +32,9 @@ pub(super) fn review_and_install(
     let flags = ChangeFlags { force: options.force, no_revert: options.no_revert };
     let request = ChangeRequest { source, comment, options: flags, confirmed: None };
     let review = submit(socket, request.clone())?;
-    print(&review.restores.map(|number| format!("Returning to version {number}.\n\n")).unwrap_or_default())?;
+    if let (Some(number), None) = (review.restores, &review.conflict) {
+        print(&format!("Returning to version {number}.\n\n"))?;
+    }
     if !review.has_changes {
         print(&format_section("note", &kept_difference_notes(&review)))?;
         print(&format!("Nothing to apply: these files are running on {}.\n", review.history.online.join(", ")))?;

@@ -40,7 +40,7 @@ fn command_pairs() -> [CommandPair; 5] {
     };
     [
         stop_billing(),
-        CommandPair { issue: standby_request(true), withdraw: standby_request(false), description: "node standby b" },
+        CommandPair { issue: standby_request(true), withdraw: standby_request(false), description: "node drain b" },
         maintained(None, "maintenance on"),
         maintained(Some("b"), "maintenance on b"),
         maintained(Some("billing"), "maintenance on billing"),
@@ -419,7 +419,7 @@ fn three_nodes_keep_commands_and_withdrawals_in_every_boot_order() {
         [B, A].into_iter().for_each(|node| switch_off(&mut cluster, node));
 
         order.into_iter().for_each(|node| boot_node(&mut cluster, node));
-        assert_commands_in_force(&cluster, &["node standby b"], order);
+        assert_commands_in_force(&cluster, &["node drain b"], order);
         assert_eq!(
             (version_comments(&cluster, C), cluster.nodes_running("mail").len()),
             (vec!["files 1"], 1),
