@@ -40,10 +40,16 @@ impl Solver<'_> {
     }
 
     pub(crate) fn add_breakable_waits(&mut self) {
-        // The executors see only released actions. Adding their waits first makes the planner break a cycle where they do.
         let mut waits = core::mem::take(&mut self.breakable_waits);
+
+        // The executors see only released actions. Adding their waits first makes the planner break a cycle where they do.
+        // Other nodes cannot tell that the cleanup after a failed start is released.
+        let is_known = |action: ActionRef| {
+            self.is_released(action)
+                && !(action.action == Action::Stop && self.slots[action.slot].instance.has_unreported_failure)
+        };
         waits.sort_by_key(|(action, wait)| {
-            let is_released = self.is_released(*action) && wait.target().is_some_and(|target| self.is_released(target));
+            let is_released = is_known(*action) && wait.target().is_some_and(is_known);
             (!is_released, is_between_starts(*action, wait), self.position(*action))
         });
 

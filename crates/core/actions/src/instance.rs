@@ -89,6 +89,8 @@ pub struct Instance {
     pub is_stalled: bool,
     /// True if the cluster state shows that the instance has failed, as opposed to restarting for another reason.
     pub has_failed: bool,
+    /// True if the start of a local instance has failed, and other nodes still see it as starting.
+    pub has_unreported_failure: bool,
     /// True for both ends of a live migration, during which the dependents keep running.
     pub is_migrating: bool,
     /// True if the earlier members of its group, or the clone instance of this role, may stop while it is active.
@@ -109,6 +111,7 @@ impl Instance {
             control: Control::Managed,
             is_stalled: false,
             has_failed: false,
+            has_unreported_failure: false,
             is_migrating: false,
             is_expendable: false,
         }

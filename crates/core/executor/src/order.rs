@@ -9,7 +9,7 @@ use hearth_actions::{
     ActionGraph, Blocker, BlockerKind, Control, Definitions, Instance, Phase, Presence, RemovedResource, Replacement,
     StopCause,
 };
-use hearth_cib::{Capability, ClusterState};
+use hearth_cib::{Capability, ClusterState, ResourceState};
 use hearth_model::graph::{Action, Management};
 use hearth_types::{GroupId, NodeName, OpAction, ResourceId, ResourceSpec};
 
@@ -112,6 +112,8 @@ impl Executor {
             stop_cause: self.stop_cause(resource, intent, phase),
             control,
             is_stalled: is_wanted && phase != Phase::Running && self.is_start_stalled(resource),
+            has_unreported_failure: phase == Phase::Failed
+                && matches!(self.agreed_state(id), None | Some(ResourceState::Stopped)),
             is_migrating: self.is_migration_source(id) || resource.state == ResourcePhase::Dirty(DirtyReason::Migrated),
             // `on_fail block` protects only the failed member, not the rest of its group.
             is_expendable: match resource.spec.is_promoted_role() {
