@@ -1,7 +1,8 @@
 //! Safe wrappers for the system calls that no dependency wraps.
 #![allow(unsafe_code)]
 
-use nix::unistd::Pid;
+use nix::errno::Errno;
+use nix::unistd::{Gid, Pid};
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
@@ -237,4 +238,22 @@ pub(crate) fn watchdog_pretimeout(device: &std::fs::File) -> io::Result<i32> {
     // SAFETY: the kernel writes one number, which lives through the call; the descriptor is open.
     unsafe { wdioc_getpretimeout(device.as_raw_fd(), &mut seconds)? };
     Ok(seconds)
+}
+
+/// Returns the supplementary groups that the peer of a Unix socket had when it connected.
+pub(crate) fn peer_groups(socket: BorrowedFd<'_>) -> io::Result<Vec<Gid>> {
+    const GID_SIZE: usize = size_of::<libc::gid_t>();
+    let mut groups: Vec<libc::gid_t> = Vec::new();
+    loop {
+        let mut length = (groups.len() * GID_SIZE) as libc::socklen_t;
+        let (socket, buffer) = (socket.as_raw_fd(), groups.as_mut_ptr().cast());
+        // SAFETY: the kernel writes at most `length` bytes, which is the size of the buffer.
+        let result = unsafe { libc::getsockopt(socket, libc::SOL_SOCKET, libc::SO_PEERGROUPS, buffer, &mut length) };
+        match Errno::result(result) {
+            Ok(_) => return Ok(groups.into_iter().map(Gid::from_raw).collect()),
+            // `length` is now the size that is needed.
+            Err(Errno::ERANGE) => groups.resize(length as usize / GID_SIZE, 0),
+            Err(error) => return Err(error.into()),
+        }
+    }
 }

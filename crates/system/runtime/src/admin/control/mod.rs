@@ -16,7 +16,7 @@ use super::main_request::MainRequest;
 use super::reload::Requester;
 use crate::admin::transaction::is_transaction;
 use crate::messages::LoopSender;
-use crate::os::clock;
+use crate::os::{clock, sys};
 use crate::secrets;
 use clients::ControlClients;
 use hearth_api::{Reply, Request, TimelineEvent};
@@ -24,6 +24,7 @@ use hearth_controller::Input;
 use hearth_types::Timestamp;
 use nix::unistd::{Gid, Group, Uid, User};
 use std::io;
+use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 use std::time::Duration;
@@ -121,8 +122,9 @@ impl ClientConnection {
             let Ok(_auth_permit) = self.clients.auth_permits.try_acquire() else {
                 return reject_connection(stream, "too many users are connected", "try again").await;
             };
+            let groups = sys::peer_groups(stream.as_fd()).unwrap_or_default();
             // The user database may be on the network, so the lookup must not block other clients.
-            match tokio::task::spawn_blocking(move || look_up_permissions(&credentials)).await {
+            match tokio::task::spawn_blocking(move || look_up_permissions(&credentials, &groups)).await {
                 Ok(Some(user)) => user,
                 _ => {
                     let help = format!(
@@ -339,12 +341,12 @@ fn is_privileged_user(credentials: &UCred) -> bool {
 }
 
 /// Looks up the permissions of an unprivileged user. Returns `None` if the user is in neither group. May block.
-fn look_up_permissions(credentials: &UCred) -> Option<ClientUser> {
+fn look_up_permissions(credentials: &UCred, process_groups: &[Gid]) -> Option<ClientUser> {
     let user = User::from_uid(Uid::from_raw(credentials.uid())).ok().flatten();
     let is_in_group = |name: &str| {
         let Ok(Some(group)) = Group::from_name(name) else { return false };
         let is_listed = user.as_ref().is_some_and(|user| user.gid == group.gid || group.mem.contains(&user.name));
-        Gid::from_raw(credentials.gid()) == group.gid || is_listed
+        Gid::from_raw(credentials.gid()) == group.gid || process_groups.contains(&group.gid) || is_listed
     };
 
     let may_modify = is_in_group(ADMIN_GROUP);
