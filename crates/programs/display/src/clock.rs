@@ -3,7 +3,7 @@
 use anyhow::anyhow;
 use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
-use jiff::{SignedDuration, Timestamp, Zoned};
+use jiff::{Span, Timestamp, Zoned};
 
 /// Converts a wall time in milliseconds since 1970 to local time. A value that is out of range is clamped.
 pub fn local_time(wall_ms: u64, zone: &TimeZone) -> Zoned {
@@ -49,16 +49,20 @@ pub fn format_duration_ms(milliseconds: u64) -> String {
     }
 }
 
-/// Parses the value of `--since` into milliseconds since 1970. The value is a duration before `now`, a date with an
-/// optional time, or a time of day, which means its latest occurrence that is not after `now`.
+/// Parses the value of `--since` into milliseconds since 1970. The value is a duration before `now`, `today`, `yesterday`, a
+/// date with an optional time, or a time of day, which means its latest occurrence that is not after `now`.
 pub fn parse_since(text: &str, now: &Zoned) -> anyhow::Result<u64> {
     let text = text.trim();
     let epoch_millis = |at: &Zoned| u64::try_from(at.timestamp().as_millisecond()).unwrap_or(0);
 
     // A time such as 18:52:29 would also parse as a duration, so text with a colon is excluded.
-    if let Some(duration) = text.parse::<SignedDuration>().ok().filter(|_| !text.contains(':')) {
-        let duration = u64::try_from(duration.abs().as_millis()).unwrap_or(u64::MAX);
-        return Ok(epoch_millis(now).saturating_sub(duration));
+    if let Some(span) = text.parse::<Span>().ok().filter(|_| !text.contains(':')) {
+        return Ok(now.checked_sub(span.abs()).map_or(0, |at| epoch_millis(&at)));
+    }
+    match text {
+        "today" => return Ok(epoch_millis(&now.start_of_day()?)),
+        "yesterday" => return Ok(epoch_millis(&now.yesterday()?.start_of_day()?)),
+        _ => {}
     }
 
     let to_zoned = |at: DateTime| at.to_zoned(now.time_zone().clone());
@@ -117,6 +121,9 @@ mod tests {
         assert_eq!(parse_since("14:05", &now).unwrap(), epoch_millis("2026-11-20T14:05:00Z"));
         assert_eq!(parse_since("2026-11-01T08:00", &now).unwrap(), epoch_millis("2026-11-01T08:00:00Z"));
         assert_eq!(parse_since("2026-11-01", &now).unwrap(), epoch_millis("2026-11-01T00:00:00Z"));
-        assert!(parse_since("yesterday", &now).is_err());
+        assert_eq!(parse_since("1d", &now).unwrap(), epoch_millis("2026-11-20T12:00:00Z"));
+        assert_eq!(parse_since("today", &now).unwrap(), epoch_millis("2026-11-21T00:00:00Z"));
+        assert_eq!(parse_since("yesterday", &now).unwrap(), epoch_millis("2026-11-20T00:00:00Z"));
+        assert!(parse_since("soon", &now).is_err());
     }
 }
