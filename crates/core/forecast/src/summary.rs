@@ -82,7 +82,7 @@ fn describe_risks(config: &Config, (state, forecast): (&ClusterState, &Forecast)
             let others = if groups == label(index) { String::new() } else { format!(" This concerns {groups}.") };
             loss.to_status_view(state, &state.model.groups[index]).describe_for_group(label(index)) + &others
         }
-        _ if state.assignments.is_empty() => "no group is running.".into(),
+        _ if state.assignments.is_empty() => "there is no failover to predict.".into(),
         _ => "every running group would survive the loss of any one node.".into(),
     }
 }

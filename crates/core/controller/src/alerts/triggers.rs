@@ -247,7 +247,7 @@ fn alert_silent_peer(cx: &mut Context<'_>, node: &NodeName, blocked_reason: Opti
         None => "no majority of the nodes is in contact, so the remaining nodes are stopping their groups".to_owned(),
     };
     let text = format!(
-        "{} is receiving no heartbeats from {node}, and cannot take anything over: {reason}.",
+        "{} is receiving no heartbeats from {node}, and cannot take anything over at present: {reason}.",
         *cluster.local()
     );
     alert_locally(&mut cx.fx.alerts, cluster, now, AlertKind::NodeLost, node, text);

@@ -15,6 +15,10 @@ fn describe_group_outage(group: &GroupView, status: &Status) -> String {
     let is_wanted = |member: &&ResourceView| member.group == group.id && !member.disabled;
     let (up, down): (Vec<_>, Vec<_>) =
         status.resources.iter().filter(is_wanted).partition(|member| member.state == RunState::Started);
+    // After a failed stop, clients may or may not be served.
+    if let Some(ResourceView { id, node: Some(node), .. }) = down.iter().find(|it| it.state == RunState::Blocked) {
+        return format!("{} is stuck on {node} ({id} could not be stopped)", group.label());
+    }
     let is_unknown = !down.is_empty() && down.iter().all(|member| member.state == RunState::Unknown);
     let down: Vec<&str> = down.iter().map(|member| member.id.as_str()).collect();
 

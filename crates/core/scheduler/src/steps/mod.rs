@@ -37,7 +37,7 @@ enum StepError {
     Rejected(Rejection),
     #[error("{0} is being stopped")]
     MemberStopping(ResourceId),
-    #[error("{member} is being stopped on {node}")]
+    #[error("{member} has not stopped on {node} yet")]
     OldInstanceStopping { member: ResourceId, node: NodeName },
 }
 

@@ -84,7 +84,8 @@ impl Availability {
             .split_once(" (")
             .filter(|(_, reason)| status.health == Health::Ok || is_quoted(reason))
             .map_or(latest.cause, |(cause, _)| cause);
-        Some(format!("{subject} from {from}{to} {when} because {cause}."))
+        let conjunction = if cause.starts_with("planned move") { "after a" } else { "because" };
+        Some(format!("{subject} from {from}{to} {when} {conjunction} {cause}."))
     }
 }
 

@@ -181,6 +181,9 @@ struct GroupHistory {
     /// The location at which this daemon last saw the group.
     #[serde(skip)]
     last_location: Option<Location>,
+    /// The members that the group had when this daemon last saw it running.
+    #[serde(skip)]
+    last_members: Vec<String>,
     /// True if there was an outage that offline nodes have not been informed of.
     #[serde(skip)]
     has_unreported_outage: bool,
@@ -230,6 +233,22 @@ fn probing_groups(status: &Status) -> BTreeSet<&str> {
 }
 
 impl GroupHistory {
+    fn new(since_ms: u64, location: Location, group: &GroupView) -> GroupHistory {
+        let (last_location, last_members) = (Some(location), group.resources.clone());
+        GroupHistory { since_ms, last_location, last_members, ..GroupHistory::default() }
+    }
+
+    /// Returns true if a group is starting only because it has new members.
+    fn is_only_growing(&self, group: &GroupView, status: &Status) -> bool {
+        let is_here = matches!(&self.last_location, Some(Location::Node(node)) if group.node.as_ref() == Some(node));
+        let keeps_old_members = || {
+            let running = status.resources.iter().filter(|it| it.group == group.id && it.state == RunState::Started);
+            let running: BTreeSet<&String> = running.map(|member| &member.id).collect();
+            self.last_members.iter().all(|id| running.contains(id))
+        };
+        is_here && group.state == RunState::Starting && group.resources != self.last_members && keeps_old_members()
+    }
+
     /// Stops tracking a clone instance that its clone does not currently need, and keeps its history. Returns true if
     /// this ended an outage.
     fn suspend_tracking(&mut self, now_ms: u64) -> bool {
@@ -348,13 +367,16 @@ impl Availability {
             let Some(location) = Location::of_group(group, &probing) else { continue };
             let Some(history) = self.groups.get_mut(&group.id) else {
                 if location != Location::Nowhere {
-                    let history =
-                        GroupHistory { since_ms: now_ms, last_location: Some(location), ..GroupHistory::default() };
-                    self.groups.insert(group.id.clone(), history);
+                    self.groups.insert(group.id.clone(), GroupHistory::new(now_ms, location, group));
                     changed = true;
                 }
                 continue;
             };
+            if location != Location::Nowhere {
+                history.last_members.clone_from(&group.resources);
+            } else if history.is_only_growing(group, status) {
+                continue;
+            }
 
             let is_down = history.outages.last().is_some_and(|last| last.to_ms.is_none());
             // After an unobserved period, ignore the previous location of a running group. That it is running now

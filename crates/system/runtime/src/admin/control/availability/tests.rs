@@ -400,3 +400,21 @@ fn a_stored_history_keeps_the_time_at_which_a_group_last_ran_here() {
     assert_eq!(history.groups["shop"].last_ran_ms, Some(1_798_761_630_000));
     assert_eq!(serde_json::to_string(&history).unwrap(), stored);
 }
+
+#[test]
+fn a_new_member_causes_an_outage_only_if_an_old_one_restarts() {
+    let status = |hour, state, members: &[(&str, &str)]| {
+        let mut status = status_at(hour, state, "web2");
+        status.groups[0].resources = members.iter().map(|(id, _)| id.to_string()).collect();
+        let member = |(id, state): &(&str, &str)| serde_json::json!({ "id": id, "agent": "Dummy", "state": state, "group": "web", "may_be_active": [] });
+        status.resources = members.iter().map(|it| serde_json::from_value(member(it)).unwrap()).collect();
+        status
+    };
+    for (old_member, outages) in [("started", 0), ("starting", 1)] {
+        let mut availability = Availability::default();
+        availability.observe(&status(0, "started", &[("nginx", "started")]));
+        availability.observe(&status(1, "starting", &[("ip", "starting"), ("nginx", old_member)]));
+        availability.observe(&status(2, "started", &[("ip", "started"), ("nginx", "started")]));
+        assert_eq!(availability.views(START_MS + 3 * HOUR_MS)[0].outages.len(), outages, "{old_member}");
+    }
+}
