@@ -19,6 +19,11 @@ impl Executor {
         &self.failure_policy
     }
 
+    /// Returns true if this node is allowed to start resources.
+    pub fn may_start(&self) -> bool {
+        self.permissions.may_start
+    }
+
     /// Returns the state to show to operators. A resource that is waiting for an operator counts as failed, whether or
     /// not it is still running.
     pub fn displayed_state(&self, id: &ResourceId) -> LocalState {

@@ -33,7 +33,6 @@ impl Agreement {
                 };
                 cx.fx.events.record_cause(now, Severity::Info, "node-appeared", &node, text);
                 cx.cluster.note_peer_contact();
-                cx.cluster.forget_refused_packets();
                 // A relayed request to leave may be from an earlier daemon, and would keep this one from joining. A daemon that
                 // is really leaving repeats its request.
                 if silence.is_none() {

@@ -224,8 +224,11 @@ fn alert_test_reply(now: Timestamp, test: &AlertTest) -> Reply {
         return Reply::Done { text, took_ms, notes: Vec::new() };
     }
 
-    let summary = if test.succeeded.is_empty() { "nobody was notified" } else { "some recipients were not notified" };
-    let reason = format!("{summary}: {}", [&test.failed[..], &test.succeeded[..]].concat().join("; "));
+    let failed = test.failed.join("; ");
+    let reason = match test.succeeded.is_empty() {
+        true => format!("nobody was notified: {failed}"),
+        false => format!("some recipients were not notified: {failed}. The others were: {}", test.succeeded.join("; ")),
+    };
     let help =
         "run the script by hand as root, with CRM_alert_kind=node and the other alert variables in its environment"
             .to_owned();

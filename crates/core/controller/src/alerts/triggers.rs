@@ -58,6 +58,12 @@ pub(crate) fn alert_applied_entry(alerts: &mut Alerts, cluster: &Cluster, now: T
         Entry::Assign { group, node, reason } | Entry::Migrate { group, node, reason } => {
             record_assignment(alerts, cluster, group, node, reason)
         }
+        // A group's id changes with its first resource, and a former id may return.
+        Entry::Configure { .. } => {
+            let Some(state) = cluster.cluster_state() else { return };
+            alerts.history.last_owners.retain(|group, _| state.model.group(group).is_some());
+            alerts.history.takeovers.retain(|group, _| state.model.group(group).is_some());
+        }
         // A later start of a disabled group is not a takeover, on whichever node it happens.
         Entry::Unassign { group, .. } => {
             let is_disabled = |state: &ClusterState| {

@@ -70,11 +70,6 @@ impl Cluster {
         self.wire_versions.last_refused = Some(RefusedPackets { at: now, source, reason });
     }
 
-    /// Keeps the status from blaming a later fault on a key that has been corrected. Refusals that continue are recorded again.
-    pub(crate) fn forget_refused_packets(&mut self) {
-        self.wire_versions.last_refused = None;
-    }
-
     pub(crate) fn handle_link_change(&mut self, fx: &mut Effects, now: Timestamp, link: LinkId, error: Option<String>) {
         let name = self.link_name(link);
         match error {

@@ -132,6 +132,7 @@ fn resource_state(
     let will_start = wanted.is_some() && cluster.graph().management(spec) == hearth_model::graph::Management::Managed;
 
     if node == *cluster.local() && !cluster.has_no_epoch() {
+        let will_start = will_start && (cluster.has_quorum() || resources.executor().may_start());
         let state = match resources.executor().displayed_state(&spec.id) {
             LocalState::Unknown => RunState::Unknown,
             LocalState::Stopped if wanted.is_some() && start_abandoned => RunState::Failed,

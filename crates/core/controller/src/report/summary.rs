@@ -6,11 +6,13 @@ use crate::report::view::ReportContext;
 use hearth_api::{GroupHealth, GroupView, Health, RunState, Status};
 use hearth_forecast::Forecast;
 use hearth_scheduler::Plan;
-use hearth_types::Timestamp;
+use hearth_types::{NodeName, Timestamp};
 use std::time::Duration;
 
 /// The age after which refused packets no longer indicate a present problem.
 const RECENT_REFUSAL_AGE: Duration = Duration::from_secs(30);
+/// The time for which the driver counts refused packets before it reports them.
+const REFUSAL_REPORT_DELAY: Duration = Duration::from_secs(1);
 
 /// The summary of the status, split into its sentences.
 pub(super) struct Headline {
@@ -44,7 +46,10 @@ impl Headline {
 /// Returns a sentence about packets that were refused recently, most often because the keys differ.
 pub(super) fn describe_refused_packets(cluster: &Cluster, now: Timestamp) -> Option<String> {
     let last = cluster.wire_versions().last_refused.as_ref().filter(|last| now.since(last.at) < RECENT_REFUSAL_AGE)?;
-    Some(format!("Packets from {} are being refused: {}.", last.source, last.reason))
+    // A peer that was heard after the refusal has had its key corrected, and is silent for another reason.
+    let is_unheard = |node: &NodeName| cluster.last_heard_at(node).is_none_or(|at| at + REFUSAL_REPORT_DELAY < last.at);
+    let is_current = cluster.config().cluster.nodes.iter().filter(|node| *node != cluster.local()).any(is_unheard);
+    is_current.then(|| format!("Packets from {} are being refused: {}.", last.source, last.reason))
 }
 
 /// Returns `a`, `a and b`, `a, b and c`, or for a longer list `a, b, c and 2 more`.

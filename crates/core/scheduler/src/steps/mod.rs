@@ -203,6 +203,7 @@ impl<'a> Planner<'a> {
         let targets = self.targets.clone();
         let target = targets.get(&group.id);
 
+        let hold = owner.filter(|_| !group.is_instance()).and_then(messages::hold_reason);
         let alternatives = candidates
             .iter()
             .filter(|candidate| Some(&candidate.node) != node.as_ref())
@@ -211,9 +212,11 @@ impl<'a> Planner<'a> {
                     Some(target) => candidate.index.and_then(|index| target.tier_deficit(index)),
                     None => candidate.tier.deficit(best),
                 };
+                let held = hold.clone().filter(|_| candidate.obstacle.is_none());
                 Alternative {
                     node: candidate.node.clone(),
-                    rejection_reason: self.rejection_reason(group, target, candidate, deficit, rank),
+                    rejection_reason: held
+                        .unwrap_or_else(|| self.rejection_reason(group, target, candidate, deficit, rank)),
                     could_run: candidate.obstacle.is_none()
                         && deficit != Some(TierDeficit::Quarantined)
                         && messages::is_node_allowed(target, candidate.index),

@@ -152,7 +152,7 @@ fn describe_pauses(socket: &Path, config: &Config, trace: &DryRunTrace) -> Resul
 
     // The time for a resource that is only stopped or only started is unknown.
     let is_complete = ids(OpAction::Stop).chain(ids(OpAction::Start)).all(|id| restarted.contains(id));
-    let bound = if is_complete { "about" } else { "at least" };
+    let caveat = if is_complete { "" } else { ", plus the time for added and removed resources" };
     let line = |(unit, members): (&&str, &BTreeMap<_, &str>)| {
         let mut duration = Duration::ZERO;
         for member in members.values().take(MAX_TIMELINE_QUERIES) {
@@ -161,7 +161,7 @@ fn describe_pauses(socket: &Path, config: &Config, trace: &DryRunTrace) -> Resul
         Ok(match duration {
             Duration::ZERO => format!("{unit}, for one stop and start"),
             _ => format!(
-                "{unit}, {bound} {} (its last stop and start)",
+                "{unit}, about {} (its last stop and start){caveat}",
                 clock::format_duration_ms(duration.as_millis() as u64)
             ),
         })

@@ -59,3 +59,55 @@ fn a_failure_that_was_recovered_is_not_blamed_for_a_planned_move() {
     cluster.act(&Act::Standby(A));
     assert_incident(&mut cluster, Planned, "planned move");
 }
+
+#[test]
+fn an_owner_that_boots_without_a_network_reports_no_start() {
+    let mut cluster = serving_pair();
+    cluster.power_off(A);
+    cluster.pull_cables(A);
+    cluster.run(ms(3000));
+    cluster.start(A);
+    cluster.run(ms(5000));
+    assert_eq!(cluster.status(A).groups[0].state, "stopped", "{}", cluster.report());
+}
+
+#[test]
+fn a_group_that_gets_a_former_id_back_is_not_taken_over() {
+    let (short, long) = (0, 1);
+    let groups = |addresses: &[&str]| {
+        vec![group(&["a"], addresses.iter().map(|ip| address(ip)).chain([script("web")]).collect())]
+    };
+    let configure = |layout: &mut Layout| {
+        (layout.auto_failback, layout.alerts) = (false, true);
+        layout.variants.push(groups(&["10.0.0.49", IP]));
+    };
+    let mut cluster = TestCluster::with_layout(2, groups(&[IP]), configure).start_serving();
+    let reload = |cluster: &mut TestCluster, variant| {
+        [A, B].into_iter().for_each(|node| cluster.act(&Act::Reload(node, variant)));
+        cluster.run(ms(3000));
+    };
+
+    reload(&mut cluster, long);
+    cluster.move_to(B);
+    reload(&mut cluster, short);
+    cluster.move_to(A);
+    reload(&mut cluster, long);
+    assert!(cluster.is_running(A, "10.0.0.49"), "{}", cluster.report());
+    let alerts = [A, B].into_iter().flat_map(|node| cluster.outputs_of(node)).map(|(_, output)| format!("{output:?}"));
+    assert_eq!(alerts.filter(|output| output.contains("taken over from")).count(), 0);
+}
+
+#[test]
+fn a_corrected_key_is_not_blamed_for_a_power_loss() {
+    let mut cluster = serving_pair();
+    for is_wrong in [true, false] {
+        cluster.kill(A);
+        cluster.act(&Act::WrongKey(A, is_wrong));
+        cluster.start(A);
+        cluster.run(ms(3000));
+        assert_eq!(cluster.status(B).summary.contains("key"), is_wrong, "{}", cluster.status(B).summary);
+    }
+    cluster.power_off(A);
+    cluster.run(ms(3000));
+    assert!(cluster.status(B).summary.contains("Bring a back up"), "{}", cluster.status(B).summary);
+}

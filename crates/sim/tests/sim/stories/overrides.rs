@@ -239,3 +239,11 @@ fn a_member_before_a_failed_one_can_be_restarted() {
     assert_eq!(start_counts(&cluster, A), [1, 2, 1], "{}", cluster.report());
     assert_eq!(running_ids(&cluster, A), [IP, "db"]);
 }
+
+/// Harm: the operator looks for an earlier move, instead of clearing the failure.
+#[test]
+fn a_refused_move_names_the_failure_that_holds_the_group() {
+    let mut cluster = pair_with_halted_service();
+    let request = Request::Move { name: Some("web".into()), from: None, to: Some("b".into()), wait: true };
+    assert_reply(&mut cluster, request, "Refused", "until `hearth clear web`");
+}

@@ -242,9 +242,11 @@ impl GroupHistory {
     fn is_only_growing(&self, group: &GroupView, status: &Status) -> bool {
         let is_here = matches!(&self.last_location, Some(Location::Node(node)) if group.node.as_ref() == Some(node));
         let keeps_old_members = || {
-            let running = status.resources.iter().filter(|it| it.group == group.id && it.state == RunState::Started);
-            let running: BTreeSet<&String> = running.map(|member| &member.id).collect();
-            self.last_members.iter().all(|id| running.contains(id))
+            let old: BTreeSet<&String> = self.last_members.iter().collect();
+            let members = status.resources.iter().filter(|member| member.group == group.id);
+            // A new member other than an address restarts the later ones, which only their node sees.
+            let kept = members.take_while(|member| old.contains(&member.id) || member.gate.is_some());
+            kept.filter(|member| old.contains(&member.id) && member.state == RunState::Started).count() == old.len()
         };
         is_here && group.state == RunState::Starting && group.resources != self.last_members && keeps_old_members()
     }

@@ -406,15 +406,18 @@ fn a_new_member_causes_an_outage_only_if_an_old_one_restarts() {
     let status = |hour, state, members: &[(&str, &str)]| {
         let mut status = status_at(hour, state, "web2");
         status.groups[0].resources = members.iter().map(|(id, _)| id.to_string()).collect();
-        let member = |(id, state): &(&str, &str)| serde_json::json!({ "id": id, "agent": "Dummy", "state": state, "group": "web", "may_be_active": [] });
+        let member = |(id, state): &(&str, &str)| {
+            let gate = (*id == "ip").then_some("shut");
+            serde_json::json!({ "id": id, "agent": "", "state": state, "group": "web", "may_be_active": [], "gate": gate })
+        };
         status.resources = members.iter().map(|it| serde_json::from_value(member(it)).unwrap()).collect();
         status
     };
-    for (old_member, outages) in [("started", 0), ("starting", 1)] {
+    for (new, old_member, outages) in [("ip", "started", 0), ("ip", "starting", 1), ("disk", "started", 1)] {
         let mut availability = Availability::default();
         availability.observe(&status(0, "started", &[("nginx", "started")]));
-        availability.observe(&status(1, "starting", &[("ip", "starting"), ("nginx", old_member)]));
-        availability.observe(&status(2, "started", &[("ip", "started"), ("nginx", "started")]));
-        assert_eq!(availability.views(START_MS + 3 * HOUR_MS)[0].outages.len(), outages, "{old_member}");
+        availability.observe(&status(1, "starting", &[(new, "starting"), ("nginx", old_member)]));
+        availability.observe(&status(2, "started", &[(new, "started"), ("nginx", "started")]));
+        assert_eq!(availability.views(START_MS + 3 * HOUR_MS)[0].outages.len(), outages, "{new} {old_member}");
     }
 }
