@@ -50,8 +50,14 @@ impl PlacementContext<'_> {
     ) -> Vec<UnitPlacement> {
         loop {
             (exceptions.restrictions, exceptions.pinned_units) = (self.tier_restrictions(), Vec::new());
-            if !exceptions.restrictions.iter().any(|restriction| restriction.is_violated_by(&unrestricted)) {
+            if exceptions.restrictions.is_empty() {
                 return unrestricted;
+            }
+            if !exceptions.restrictions.iter().any(|restriction| restriction.is_violated_by(&unrestricted)) {
+                // A resource that stays in its tier must not draw its primaries to a lower one that it would prefer.
+                let placements = self.build_engine(exceptions).place();
+                let is_complete = self.reduced_units(&exceptions.restrictions, &unrestricted, &placements).is_empty();
+                return if is_complete { placements } else { unrestricted };
             }
             let placements = self.restrict_placement(exceptions, &unrestricted);
 
