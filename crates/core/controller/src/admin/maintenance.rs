@@ -19,20 +19,11 @@ pub(crate) struct MaintenanceCommand {
     pub since_ms: u64,
 }
 
-/// Returns the name by which operators know `subject`.
-pub(crate) fn subject_label<'a>(cluster: &'a Cluster, subject: &'a MaintenanceSubject) -> &'a str {
-    match subject {
-        MaintenanceSubject::All => "the cluster",
-        MaintenanceSubject::Node(node) => node.as_str(),
-        MaintenanceSubject::Group(group) => cluster.config().group_label(group),
-    }
-}
-
 /// Returns the command that ends the maintenance of `subject`.
 fn end_maintenance_command(cluster: &Cluster, subject: &MaintenanceSubject) -> String {
     match subject {
         MaintenanceSubject::All => "`hearth maintenance off`".to_owned(),
-        named => format!("`hearth maintenance off {}`", subject_label(cluster, named)),
+        named => format!("`hearth maintenance off {}`", cluster.maintenance_label(named)),
     }
 }
 
@@ -196,7 +187,7 @@ pub(crate) fn maintenance_notice(cluster: &Cluster) -> Option<String> {
     };
 
     let more = active_maintenance(state).count() - 1;
-    let label = subject_label(cluster, &subject);
+    let label = cluster.maintenance_label(&subject);
     let headline = match (&subject, more) {
         (MaintenanceSubject::All, _) => "The cluster is in maintenance".to_owned(),
         (_, 0) => format!("{label} is in maintenance"),
@@ -227,7 +218,7 @@ fn validate_command(
     let subject = resolve_subject(cluster, state, command.name.as_deref())?;
     let nothing_to_do = |text: String| Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     let existing = maintenance_for(state, &subject);
-    let label = subject_label(cluster, &subject).to_owned();
+    let label = cluster.maintenance_label(&subject).to_owned();
 
     if command.begins {
         if !state.supports(Capability::Maintenance) {
@@ -252,12 +243,12 @@ fn validate_command(
     match (has_own, wider_maintenance(state, &subject)) {
         (true, None) => return Ok((subject, format!("Maintenance mode is off for {label}."))),
         (true, Some(wider)) => {
-            let wider = subject_label(cluster, &wider);
+            let wider = cluster.maintenance_label(&wider);
             let text = format!("The maintenance of {label} has ended, but {wider} is still in maintenance.");
             return Ok((subject, text));
         }
         (false, Some(wider)) => {
-            let (remedy, wider) = (end_maintenance_command(cluster, &wider), subject_label(cluster, &wider));
+            let (remedy, wider) = (end_maintenance_command(cluster, &wider), cluster.maintenance_label(&wider));
             let reason = format!("{label} cannot leave maintenance separately while {wider} is in maintenance");
             return Err(refused(reason, Some(&format!("{remedy} ends that")), false));
         }
@@ -296,7 +287,7 @@ pub(crate) fn maintenance_request(
 ) -> Result<CommandProposal, Reply> {
     let (subject, text) = validate_command(cluster, writable, &command)?;
     let mode = if command.begins { "on" } else { "off" };
-    let description = format!("maintenance {mode} for {}", subject_label(cluster, &subject));
+    let description = format!("maintenance {mode} for {}", cluster.maintenance_label(&subject));
 
     let request = requests.next_request(cluster);
     let window = MaintenanceRequest { by: requester.to_owned(), since: command.since, since_ms: command.since_ms };

@@ -3,7 +3,7 @@
 
 use super::Cluster;
 use crate::cluster::unmanaged::UnmanagedReason;
-use hearth_cib::{ClusterState, Entry};
+use hearth_cib::{ClusterState, Entry, MaintenanceSubject};
 use hearth_crm::AgreedGraph;
 use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
 use hearth_model::{CompiledModel, Rules};
@@ -125,6 +125,15 @@ impl Cluster {
     pub(crate) fn first_unmanaged_reason(&self) -> Option<UnmanagedReason> {
         let state = self.cluster_state()?;
         state.model.groups.iter().find_map(|group| self.unmanaged_reason(state, group))
+    }
+
+    /// Returns the name by which operators know the subject of a maintenance.
+    pub(crate) fn maintenance_label<'a>(&'a self, subject: &'a MaintenanceSubject) -> &'a str {
+        match subject {
+            MaintenanceSubject::All => "the cluster",
+            MaintenanceSubject::Node(node) => node.as_str(),
+            MaintenanceSubject::Group(group) => self.config().group_label(group),
+        }
     }
 
     /// Returns true if the whole cluster is in maintenance, by command or by `maintenance-mode=true`.

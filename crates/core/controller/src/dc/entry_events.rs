@@ -1,15 +1,18 @@
 //! Emits the events and alerts that describe applied log entries to the operator.
 
 use crate::Severity;
-use crate::admin::maintenance::subject_label;
 use crate::alerts::incidents::record_interruptions;
 use crate::alerts::triggers::alert_applied_entry;
+use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::fencing::losses::parse_legacy_fence_batch;
 use hearth_api::{EventAssignment, IncidentKind};
-use hearth_cib::{AttributeChange, Entry, FenceConfirmation, Override, Rejection, ReportKind, RequestLabel};
+use hearth_cib::{
+    AttributeChange, Entry, FenceConfirmation, MaintenanceRequest, MaintenanceSubject, Override, Rejection, ReportKind,
+    RequestLabel,
+};
 use hearth_types::fence::reset::decode_reset_time;
 use hearth_types::{GroupId, NodeName, OpAction, PermitKind, ResourceId, Timestamp};
 use std::collections::BTreeSet;
@@ -113,9 +116,7 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry) {
             let text = format!("The {action} failure of {resource} on {node} has expired; {node} may run it again.");
             (Severity::Info, "failure-aged", resource.to_string(), text)
         }
-        Entry::Maintain { subject, is_enabled, author, .. } => {
-            maintenance_event(subject_label(cluster, subject), *is_enabled, &author.by)
-        }
+        Entry::Maintain { subject, is_enabled, author, .. } => maintenance_event(cluster, subject, *is_enabled, author),
         Entry::Version { version, .. } => return report_version(cx, version),
         Entry::Verified { began_at_index, revert_reason: Some(harm), .. } => {
             return report_revert(cx, *began_at_index, harm);
@@ -355,7 +356,13 @@ fn version_raised_event(version: u8) -> (Severity, &'static str, String, String)
     (Severity::Info, "wire-raised", "record".to_owned(), text)
 }
 
-fn maintenance_event(subject: &str, begins: bool, requester: &str) -> (Severity, &'static str, String, String) {
+fn maintenance_event(
+    cluster: &Cluster,
+    subject: &MaintenanceSubject,
+    begins: bool,
+    author: &MaintenanceRequest,
+) -> (Severity, &'static str, String, String) {
+    let (subject, requester) = (cluster.maintenance_label(subject), &author.by);
     let (severity, name, state) = match begins {
         true => (Severity::Warning, "maintenance-begun", "on"),
         false => (Severity::Info, "maintenance-ended", "off"),
