@@ -56,7 +56,7 @@ impl PersistentCommand {
                 alloc::format!("maintenance {}", pick("on", "off"))
             }
             PersistentCommand::Maintenance(subject) => alloc::format!("maintenance {} {subject}", pick("on", "off")),
-            PersistentCommand::Standby(node) => alloc::format!("node {} {node}", pick("standby", "online")),
+            PersistentCommand::Standby(node) => alloc::format!("node {} {node}", pick("drain", "online")),
             PersistentCommand::Stop(name) => alloc::format!("resource {} {name}", pick("stop", "start")),
         }
     }
