@@ -55,7 +55,7 @@ pub(super) struct EpisodeActivity {
     starts: Vec<(Timestamp, Instance)>,
     /// The starts that have succeeded, with the time of their end.
     pub completed_starts: Vec<(Timestamp, Instance)>,
-    /// The starts that have failed, with the time at which their cleanup ended.
+    /// The starts that have failed, with the time at which their cleanup ended, and the instances whose promotion has failed.
     pub failed_starts: Vec<(Timestamp, Instance)>,
     event_count: usize,
     mobility: Mobility,

@@ -391,8 +391,10 @@ impl JournalChecker {
                 state.into_iter().for_each(|state| state.params = Some(params));
             }
             (AgentAction::Start, ActionResult::Failed, _) => {
-                self.failed_promotions
-                    .extend((instance.role == Role::Promoted).then(|| (instance.name.clone(), instance.node)));
+                if instance.role == Role::Promoted {
+                    self.failed_promotions.insert((instance.name.clone(), instance.node));
+                    self.activity.failed_starts.push((self.now, instance.in_role(Role::Started)));
+                }
                 self.mark_lost(instance, Some(self.now));
             }
             (AgentAction::Start | AgentAction::Stop, _, Some(state)) if state.is_active() => {
