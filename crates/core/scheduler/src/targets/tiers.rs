@@ -50,14 +50,8 @@ impl PlacementContext<'_> {
     ) -> Vec<UnitPlacement> {
         loop {
             (exceptions.restrictions, exceptions.pinned_units) = (self.tier_restrictions(), Vec::new());
-            if exceptions.restrictions.is_empty() {
-                return unrestricted;
-            }
             if !exceptions.restrictions.iter().any(|restriction| restriction.is_violated_by(&unrestricted)) {
-                // A resource that stays in its tier must not draw its primaries to a lower one that it would prefer.
-                let placements = self.build_engine(exceptions).place();
-                let is_complete = self.reduced_units(&exceptions.restrictions, &unrestricted, &placements).is_empty();
-                return if is_complete { placements } else { unrestricted };
+                return self.steadier_placement(exceptions, &unrestricted).unwrap_or(unrestricted);
             }
             let placements = self.restrict_placement(exceptions, &unrestricted);
 
@@ -70,6 +64,27 @@ impl PlacementContext<'_> {
                 return placements;
             }
         }
+    }
+
+    /// Returns the placement under restrictions that `unrestricted` already meets, if that moves less. A resource that stays in
+    /// its tier could otherwise draw its primaries to a lower tier that it prefers.
+    fn steadier_placement(
+        &self,
+        exceptions: &PlacementExceptions,
+        unrestricted: &[UnitPlacement],
+    ) -> Option<Vec<UnitPlacement>> {
+        let departures = |placements: &[UnitPlacement]| -> usize {
+            let units = self.model.units.iter().zip(placements).zip(&self.positions);
+            let planned = units.map(|((unit, placement), now)| (now, self.planned_occupancy(unit, placement)));
+            planned.map(|(now, planned)| now.count() - now.intersection(&planned).count()).sum()
+        };
+        if exceptions.restrictions.is_empty() || departures(unrestricted) == 0 {
+            return None;
+        }
+
+        let placements = self.build_engine(exceptions).place();
+        let is_complete = self.reduced_units(&exceptions.restrictions, unrestricted, &placements).is_empty();
+        (is_complete && departures(&placements) < departures(unrestricted)).then_some(placements)
     }
 
     /// Returns the placement under the restrictions in `exceptions`, which it relaxes until everything in `unrestricted` runs.

@@ -201,7 +201,7 @@ impl PlacementContext<'_> {
     }
 
     /// Returns the nodes to which a top-level resource will be assigned under a placement.
-    fn planned_occupancy(&self, unit: &PlacementUnit, placement: &UnitPlacement) -> Occupancy {
+    pub(super) fn planned_occupancy(&self, unit: &PlacementUnit, placement: &UnitPlacement) -> Occupancy {
         if unit.is_fence_device() {
             return Occupancy::default();
         }
