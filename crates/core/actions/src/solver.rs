@@ -59,7 +59,7 @@ pub(crate) struct Slot<'a> {
     pub is_up: bool,
     /// True if it would have to stop, but Hearth may not stop it.
     pub is_frozen: bool,
-    /// The dependent that cannot stop, as a resource, if that postpones a move. The stop stays pending, but interrupts nothing.
+    /// The index of a dependent resource that cannot stop, and so postpones a move. The stop stays pending, but stops no dependents.
     pub held_by: Option<usize>,
     pub start: Option<Node>,
     pub stop: Option<Node>,

@@ -227,7 +227,7 @@ fn alert_test_reply(now: Timestamp, test: &AlertTest) -> Reply {
     let failed = test.failed.join("; ");
     let reason = match test.succeeded.is_empty() {
         true => format!("nobody was notified: {failed}"),
-        false => format!("some recipients were not notified: {failed}. The others were: {}", test.succeeded.join("; ")),
+        false => format!("some recipients were not notified: {failed}. Sent to: {}", test.succeeded.join("; ")),
     };
     let help =
         "run the script by hand as root, with CRM_alert_kind=node and the other alert variables in its environment"

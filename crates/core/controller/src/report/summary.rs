@@ -46,9 +46,9 @@ impl Headline {
 /// Returns a sentence about packets that were refused recently, most often because the keys differ.
 pub(super) fn describe_refused_packets(cluster: &Cluster, now: Timestamp) -> Option<String> {
     let last = cluster.wire_versions().last_refused.as_ref().filter(|last| now.since(last.at) < RECENT_REFUSAL_AGE)?;
-    // A peer that was heard after the refusal has had its key corrected, and is silent for another reason.
-    let is_unheard = |node: &NodeName| cluster.last_heard_at(node).is_none_or(|at| at + REFUSAL_REPORT_DELAY < last.at);
-    let is_current = cluster.config().cluster.nodes.iter().filter(|node| *node != cluster.local()).any(is_unheard);
+    // If a packet of a peer was accepted after the refusal, its key has been corrected.
+    let is_refused = |node: &NodeName| cluster.last_heard_at(node).is_none_or(|at| at + REFUSAL_REPORT_DELAY < last.at);
+    let is_current = cluster.config().cluster.nodes.iter().filter(|node| *node != cluster.local()).any(is_refused);
     is_current.then(|| format!("Packets from {} are being refused: {}.", last.source, last.reason))
 }
 

@@ -434,7 +434,10 @@ impl JournalChecker {
         if !self.activity.stops.iter().any(|stop| stop.instance == *started) {
             return;
         }
-        let is_unnoticed = |(instance, state): (&Instance, &InstanceState)| matches!(state.phase, InstancePhase::Lost(at) if at.is_none() || self.silent_nodes.contains(&instance.node));
+        let is_unnoticed = |(instance, state): (&Instance, &InstanceState)| match state.phase {
+            InstancePhase::Lost(known_at) => known_at.is_none() || self.silent_nodes.contains(&instance.node),
+            _ => false,
+        };
         for edge in self.binding_edges.iter().filter(|edge| started.is_instance_of(&edge.first) && !edge.same_node) {
             if self.predecessors(edge, started.node).any(is_unnoticed) {
                 self.states.values_mut().for_each(|state| state.broken_edges.retain(|broken| broken != edge));
