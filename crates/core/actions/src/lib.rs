@@ -23,6 +23,7 @@ mod cycles;
 mod delays;
 mod instance;
 mod interruption;
+mod postponement;
 mod requirements;
 mod solver;
 mod topology;

@@ -256,6 +256,7 @@ impl Solver<'_> {
         let is_active = |other: &usize| *other != slot && self.slots[*other].instance.is_active();
 
         let mut waits = Vec::from_iter(self.wait_for_earlier_member(slot));
+        waits.extend(self.wait_for_colocated_move(slot));
         waits.extend((own.stop.is_some() && !own.is_frozen).then(|| stop_of(BlockerKind::OwnStop, slot)));
 
         let later = self.dependent_stops(slot).into_iter().filter(|dependent| dependent.is_member);

@@ -8,8 +8,9 @@ use core::ops::{BitOrAssign, Range};
 use hearth_model::graph::Action;
 use hearth_types::NodeName;
 
+use crate::postponement::PostponedStops;
 use crate::topology::{Need, Resource, Topology};
-use crate::{BlockerKind, Instance, Phase, Presence, StopCause, Verdict};
+use crate::{BlockerKind, Instance, Phase, StopCause, Verdict};
 
 /// An action of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,15 +76,18 @@ pub(crate) struct Solver<'a> {
     offsets: Vec<usize>,
     /// For each rank, true if a direct or indirect dependent has a pending stop.
     pub has_stopping_dependent: Vec<bool>,
+    /// For each set of colocated resources whose move is postponed, one of their slots.
+    pub held_sets: BTreeMap<usize, usize>,
     /// The waits that could close a cycle, each with the action that waits.
     pub breakable_waits: Vec<(ActionRef, Wait)>,
 }
 
 /// Returns the verdicts for each resource of a component.
 pub(crate) fn solve(topology: &Topology, members: &[usize], instances: &[Vec<Instance>]) -> Vec<Vec<Verdict>> {
-    let mut solver = Solver::new(topology, members, instances, &[]);
-    let postponed = solver.postponed_stops();
-    if !postponed.is_empty() {
+    let mut postponed = PostponedStops::new();
+    let mut solver = Solver::new(topology, members, instances, &postponed);
+    // A postponed stop may in turn postpone those of its predecessors.
+    while solver.postpone_stops(&mut postponed) {
         solver = Solver::new(topology, members, instances, &postponed);
     }
 
@@ -127,13 +131,12 @@ impl Wait {
 }
 
 impl<'a> Solver<'a> {
-    /// Derives the pending actions, and which stops can happen. `postponed` is the result of
-    /// [`Solver::postponed_stops`].
+    /// Derives the pending actions, and which stops can happen.
     fn new(
         topology: &'a Topology,
         members: &'a [usize],
         instances: &'a [Vec<Instance>],
-        postponed: &[(usize, usize)],
+        postponed: &PostponedStops,
     ) -> Solver<'a> {
         let (mut slots, mut offsets) = (Vec::with_capacity(members.len()), Vec::with_capacity(members.len() + 1));
         for resource in members {
@@ -156,56 +159,30 @@ impl<'a> Solver<'a> {
             }));
         }
         offsets.push(slots.len());
-        for (slot, dependent) in postponed {
-            match slots[*slot].cause {
-                Some(StopCause::Placement) => slots[*slot].held_by = Some(*dependent),
-                _ => slots[*slot].cause = None,
+        let mut held_sets = BTreeMap::new();
+        for (index, dependent) in postponed {
+            let slot = &mut slots[*index];
+            if slot.cause == Some(StopCause::Placement) {
+                slot.held_by = Some(*dependent);
+                held_sets.extend(topology.resources[slot.resource].colocation_set.map(|set| (set, *index)));
+            } else {
+                slot.cause = None;
             }
         }
 
         let has_stopping_dependent = vec![false; members.len()];
-        let mut solver =
-            Solver { topology, members, slots, offsets, has_stopping_dependent, breakable_waits: Vec::new() };
+        let mut solver = Solver {
+            topology,
+            members,
+            slots,
+            offsets,
+            has_stopping_dependent,
+            held_sets,
+            breakable_waits: Vec::new(),
+        };
         solver.propagate_interruptions();
         solver.add_stop_requirements();
         solver
-    }
-
-    /// Returns the instances that cannot move, or cannot restart for a changed definition, each with the resource that prevents
-    /// it. Their other dependents would be down for as long as that lasts.
-    fn postponed_stops(&self) -> Vec<(usize, usize)> {
-        let obstacle = |slot: &usize| {
-            let waits = &self.slots[*slot].stop.as_ref()?.waits;
-            waits.iter().find(|wait| !self.can_complete(wait))?.slot
-        };
-        let root_obstacle = |slot: usize| Some(&self.slots[core::iter::successors(obstacle(&slot), obstacle).last()?]);
-
-        let mut postponed = BTreeMap::new();
-        for (index, slot) in self.slots.iter().enumerate() {
-            let dependent = if self.is_moving(index) {
-                // A silent node will soon return or be lost. The rest of a group stays with its earlier members.
-                let root = root_obstacle(index).filter(|root| root.instance.presence == Presence::Online);
-                let earlier = self.resource_of(index).previous.and_then(|it| self.slot_on(it, &slot.instance.node));
-                root.map(|root| root.resource).or_else(|| postponed.get(&earlier?).copied())
-            } else if slot.cause == Some(StopCause::Change) && !slot.loss.is_some() {
-                root_obstacle(index).map(|root| root.resource)
-            } else {
-                None
-            };
-            postponed.extend(dependent.map(|dependent| (index, dependent)));
-        }
-        postponed.into_iter().collect()
-    }
-
-    /// Returns true if the planner is about to withdraw a running instance in order to start it on another node.
-    fn is_moving(&self, slot: usize) -> bool {
-        let Slot { resource, instance, cause, .. } = self.slots[slot];
-        self.topology.observer.is_none()
-            && (cause, instance.phase, instance.presence)
-                == (Some(StopCause::Placement), Phase::Running, Presence::Online)
-            && instance.is_assigned
-            && !instance.is_migrating
-            && self.slots_of(resource).any(|other| other != slot && self.slots[other].instance.is_wanted)
     }
 
     pub(crate) fn resource_of(&self, slot: usize) -> &'a Resource {

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use hearth_model::graph::Action;
 use hearth_types::{NodeName, ResourceId};
 
+use crate::postponement::PostponedStops;
 use crate::solver::{ActionRef, Solver, Wait};
 
 /// The reason for a wait. If an action has several, the earliest variant is reported.
@@ -92,9 +93,8 @@ pub struct Verdict {
 }
 
 impl Solver<'_> {
-    /// Returns the verdicts for each resource, by rank. `postponed` holds the slots whose move or change must wait, each with
-    /// the resource that prevents it.
-    pub(crate) fn verdicts(&self, postponed: &[(usize, usize)]) -> Vec<Vec<Verdict>> {
+    /// Returns the verdicts for each resource, by rank.
+    pub(crate) fn verdicts(&self, postponed: &PostponedStops) -> Vec<Vec<Verdict>> {
         let mut actions: Vec<Option<PendingAction>> = vec![None; 2 * self.slots.len()];
         let mut can_lead = vec![false; actions.len()];
         for action in self.pending_actions() {
@@ -125,7 +125,7 @@ impl Solver<'_> {
                     !self.providers(need, &slot.instance.node).any(|provider| self.slots[provider].instance.is_active())
                 }),
                 must_be_withdrawn: slot.loss.by_planner && !slot.is_frozen,
-                postponed_by: postponed.iter().find(|(slot, _)| *slot == index).map(|(_, resource)| id(*resource)),
+                postponed_by: postponed.get(&index).copied().map(id),
             }
         };
         self.members.iter().map(|resource| self.slots_of(*resource).map(&mut verdict).collect()).collect()

@@ -58,6 +58,7 @@ impl Executor {
             observer: Some(&self.local),
             removed: removed.chain(remote).collect(),
             replacements: replacements.collect(),
+            colocated_groups: Vec::new(),
         })
     }
 

@@ -141,7 +141,18 @@ impl Topology {
             }
         }
 
+        // Colocated resources affect each other only if a dependent can prevent the move of one of them.
         let indices = || 0..self.resources.len();
+        let predecessors: BTreeMap<usize, usize> = indices()
+            .filter(|index| !self.vertex_of(*index).dependents.is_empty())
+            .filter_map(|index| Some((self.resources[index].colocation_set?, index)))
+            .collect();
+        for (index, resource) in self.resources.iter().enumerate() {
+            sets.join(
+                resource.colocation_set.and_then(|set| predecessors.get(&set).copied()).into_iter().chain([index]),
+            );
+        }
+
         sets.join(indices().filter(|index| self.resources[*index].uses_capacity));
         if self.resources.iter().any(|resource| resource.is_replacement) {
             let is_exchanged =

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use hearth_cib::IndexedModel;
 use hearth_model::graph::{Action, EdgeStrength, Graph, Management};
-use hearth_types::{Instance, NodeName, ResourceId, ResourceSpec};
+use hearth_types::{GroupId, Instance, NodeName, ResourceId, ResourceSpec};
 
 /// The old and new definitions of the resources.
 pub struct Definitions<'a> {
@@ -22,6 +22,8 @@ pub struct Definitions<'a> {
     pub removed: Vec<RemovedResource<'a>>,
     /// The resources that were added while others were removed.
     pub replacements: Vec<Replacement<'a>>,
+    /// The sets of groups that mandatory colocations tie to one node. Only the planner needs them.
+    pub colocated_groups: Vec<Vec<GroupId>>,
 }
 
 /// A removed resource, with its place in its former group.
@@ -49,6 +51,8 @@ pub(crate) struct Resource {
     pub vertex: usize,
     /// The index of its group in the model, or `None` if it was removed.
     pub group: Option<usize>,
+    /// A number that it shares with the resources that must run on the same node, such as those of its group.
+    pub colocation_set: Option<usize>,
     pub previous: Option<usize>,
     pub next: Option<usize>,
     /// For an address, the first of the consecutive addresses that it belongs to.
@@ -143,12 +147,17 @@ impl Resource {
 
 impl Topology {
     pub(crate) fn new(definitions: &Definitions<'_>) -> Topology {
-        let Definitions { model, graph, observer, removed, replacements } = definitions;
+        let Definitions { model, graph, observer, removed, replacements, colocated_groups } = definitions;
         let topology = Topology { observer: observer.cloned(), ..Topology::default() };
         let mut builder = TopologyBuilder { topology, graph, specs: Vec::new(), vertex_indices: BTreeMap::new() };
 
+        let mut colocation_sets: Vec<usize> = (0..model.groups.len()).collect();
+        for groups in colocated_groups {
+            let indices: Vec<usize> = groups.iter().filter_map(|id| model.group_position(id)).collect();
+            indices.iter().for_each(|index| colocation_sets[*index] = indices[0]);
+        }
         for (index, group) in model.groups.iter().enumerate() {
-            builder.add_group(index, &group.resources);
+            builder.add_group(index, colocation_sets[index], &group.resources);
         }
         removed.iter().for_each(|resource| _ = builder.add_resource(resource.spec, &[]));
         removed.iter().for_each(|resource| builder.add_former_order(resource));
@@ -213,6 +222,7 @@ impl<'a> TopologyBuilder<'a> {
             id: spec.id.clone(),
             vertex,
             group: None,
+            colocation_set: None,
             previous: None,
             next: None,
             run: None,
@@ -233,7 +243,7 @@ impl<'a> TopologyBuilder<'a> {
         index
     }
 
-    fn add_group(&mut self, group: usize, members: &'a [ResourceSpec]) {
+    fn add_group(&mut self, group: usize, colocation_set: usize, members: &'a [ResourceSpec]) {
         let is_pinned = members.iter().any(|member| self.graph.management(member) != Management::Managed);
         let (mut previous, mut run) = (None, None);
         for member in members {
@@ -244,6 +254,7 @@ impl<'a> TopologyBuilder<'a> {
             let resource = &mut resources[index];
             (resource.group, resource.previous, resource.run, resource.is_pinned) =
                 (Some(group), previous, run, is_pinned);
+            resource.colocation_set = Some(colocation_set);
             if let Some(previous) = previous.replace(index) {
                 resources[previous].next = Some(index);
             }

@@ -92,6 +92,7 @@ impl Case {
             observer: observer.as_ref(),
             removed: removed.iter().map(|(spec, later)| RemovedResource { spec, earlier: None, later }).collect(),
             replacements: Vec::new(),
+            colocated_groups: Vec::new(),
         });
         facts.into_iter().for_each(|(id, instances)| graph.set_instances(&id, instances));
         graph.update();

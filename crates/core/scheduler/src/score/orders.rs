@@ -112,7 +112,12 @@ pub(super) fn predecessors_of_unmanaged(indexed: &IndexedModel<'_>, facts: &Plac
         return BTreeSet::new();
     }
 
-    let binding = |order: &&OrderedPair| order.symmetrical && order.choice.is_none() && !order.then.promoted;
+    let is_fixed_primary =
+        |member: usize| indexed.unmanaged[member] && facts.active[member].iter().any(|(_, is_promoted)| *is_promoted);
+    let binding = |order: &&OrderedPair| {
+        let is_active = !order.then.promoted || indexed.members_of(order.then).any(is_fixed_primary);
+        order.symmetrical && order.choice.is_none() && is_active
+    };
     let edges: BTreeSet<(usize, usize)> =
         indexed.required_orders.iter().filter(binding).map(|order| (order.then.unit, order.first.unit)).collect();
     let mut found = BTreeSet::new();

@@ -4,7 +4,7 @@ use super::Planner;
 use super::roles::removed_roles;
 use crate::management::management_mode;
 use crate::obstacles::{NodeObstacles, Obstacle, obstacle_for_group};
-use crate::targets::{GroupTarget, permitted_members};
+use crate::targets::{GroupTarget, PlacementContext, permitted_members};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -49,7 +49,9 @@ impl Planner<'_> {
         let removed = removed_roles(&self.cluster_state)
             .map(|spec| RemovedResource { spec, earlier: None, later: &[] })
             .collect();
-        ActionGraph::new(&Definitions { model, graph, observer: None, removed, replacements: Vec::new() })
+        let colocated_groups = PlacementContext::new(&self.cluster_state, self.view).colocated_groups();
+        let replacements = Vec::new();
+        ActionGraph::new(&Definitions { model, graph, observer: None, removed, replacements, colocated_groups })
     }
 
     /// Returns the actions that lead from the cluster state to the targets.

@@ -12,7 +12,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_model::{Constraint, Name, Role, Score};
-use hearth_types::{GroupSpec, NodeName};
+use hearth_types::{GroupId, GroupSpec, NodeName};
 
 /// Returns the top-level resources that run fewer members or roles in the placement `after` than in `before`.
 pub(super) fn units_running_less(before: &[UnitPlacement], after: &[UnitPlacement]) -> impl Iterator<Item = usize> {
@@ -263,6 +263,13 @@ impl PlacementContext<'_> {
     fn unit_indices(&self) -> BTreeMap<&str, usize> {
         let units = self.model.units.iter().enumerate();
         units.flat_map(|(index, unit)| unit.names().map(move |name| (name.text.as_str(), index))).collect()
+    }
+
+    /// Returns the sets of groups that mandatory colocations tie to one node.
+    pub(crate) fn colocated_groups(&self) -> Vec<Vec<GroupId>> {
+        let groups = |subject: &TierSubject| self.groups_of(&self.model.units[subject.unit], subject.is_promoted);
+        let sets = self.colocated_subjects().into_iter().filter(|subjects| subjects.len() > 1);
+        sets.map(|subjects| subjects.iter().flat_map(groups).collect()).collect()
     }
 
     /// Returns all top-level resources and promoted roles, grouped by mandatory colocation, in the order of the file.

@@ -126,3 +126,30 @@ fn no_dependent_stops_for_a_ban_that_an_unmanaged_resource_blocks() {
         assert_eq!(locations_after(managed), [vec![2], vec![1], vec![1]], "{ban}");
     }
 }
+
+/// Harm: a service moves without the disk with which it is colocated, because an unmanaged resource prevents the disk's move.
+#[test]
+fn colocated_resources_stay_with_one_whose_move_is_blocked() {
+    let crm = "primitive disk ocf:heartbeat:Dummy\nprimitive web ocf:heartbeat:Dummy\nprimitive ip ocf:heartbeat:Dummy\n\
+               colocation c inf: web disk\ncolocation d inf: ip disk\ncolocation e inf: late disk\n\
+               location k disk 50: c\nlocation l disk 100: a\nlocation n db 100: b\n\
+               order o Mandatory: disk web\norder p Mandatory: disk db\nprimitive db ocf:heartbeat:Dummy";
+    let late = "primitive late ocf:heartbeat:Dummy";
+    for ban in ["node a attributes standby=on", "location ban disk -inf: a"] {
+        let mut layout = layout(&format!("{crm}\n{late}\n"), 3);
+        let unmanaged = layout.add_crm(&format!("{crm} meta is-managed=false\n{late} meta target-role=Stopped\n"));
+        let blocked = layout.add_crm(&format!("{crm} meta is-managed=false\n{late}\n{ban}\n"));
+        let managed = layout.add_crm(&format!("{crm}\n{late}\n{ban}\n"));
+        let mut world = Simulator::with_healthy_cluster(layout, 1, None);
+        let mut locations_after = |variant| {
+            world.run(ms(3000));
+            (0..3).for_each(|node| world.act(&Act::Reload(node, variant)));
+            world.run(ms(10_000));
+            ["disk", "web", "ip", "late"].map(|id| world.site.running_on(&id.into()))
+        };
+
+        assert_eq!(locations_after(unmanaged), [vec![0], vec![0], vec![0], vec![]], "{ban}");
+        assert_eq!(locations_after(blocked), [vec![0], vec![0], vec![0], vec![]], "{ban}");
+        assert_eq!(locations_after(managed), [[2]; 4], "{ban}");
+    }
+}
