@@ -169,7 +169,7 @@ fn an_incomplete_translation_fails_and_is_not_loaded() {
 fn only_a_promotable_clone_can_be_promoted_however_the_role_is_spelled() {
     let dir = config_dir("primitive web lsb:webserver\n");
     for role in ["Promoted", "promoted", "UNPROMOTED"] {
-        let (code, output) = run_configure(dir.path(), Path::new("/nonexistent"), &["role", "web", role]);
+        let (code, output) = run_configure(dir.path(), Path::new("/nonexistent"), &["role", "--yes", "web", role]);
         assert!(code == Some(1) && output.contains("not a promotable clone"), "{role}: {code:?}: {output}");
     }
 }

@@ -72,10 +72,11 @@ fn describe_risks(config: &Config, (state, forecast): (&ClusterState, &Forecast)
         })
     };
 
+    if let Some(groups) = at_risk(|risk| !risk.is_due_to_config() && !risk.is_uncertain()) {
+        return format!("{groups} would not survive the loss of a node now.");
+    }
     if let Some(groups) = at_risk(|risk| !risk.is_due_to_config()) {
-        let is_certain = forecast.risks().all(|(_, _, risk)| !risk.is_uncertain() || risk.is_due_to_config());
-        let verb = if is_certain { "would" } else { "might" };
-        return format!("{groups} {verb} not survive the loss of a node now.");
+        return format!("{groups} might not survive the loss of a node now.");
     }
     match (at_risk(|_| true), forecast.risks().next()) {
         (Some(groups), Some((index, loss, _))) => {

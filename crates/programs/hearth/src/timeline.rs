@@ -25,7 +25,7 @@ pub(crate) struct TimelineOptions {
     /// Show only the newest N events
     #[arg(long, short = 'n', value_name = "N")]
     pub(crate) last: Option<usize>,
-    /// Only events since this time: `10m`, `2h 30m`, `14:05`, `2026-11-21T14:05`
+    /// Only events since this time: `10m`, `2h 30m`, `1d`, `today`, `yesterday`, `14:05`, `2026-11-21T14:05`
     #[arg(long, value_name = "WHEN")]
     pub(crate) since: Option<String>,
     /// Keep showing new events

@@ -9,8 +9,6 @@ use hearth_scheduler::Plan;
 use hearth_types::{NodeName, Timestamp};
 use std::time::Duration;
 
-/// The age after which refused packets no longer indicate a present problem.
-const RECENT_REFUSAL_AGE: Duration = Duration::from_secs(30);
 /// The time for which the driver counts refused packets before it reports them.
 const REFUSAL_REPORT_DELAY: Duration = Duration::from_secs(1);
 
@@ -43,9 +41,11 @@ impl Headline {
     }
 }
 
-/// Returns a sentence about packets that were refused recently, most often because the keys differ.
+/// Returns a sentence about packets that are being refused, most often because the keys differ. Their sender counts as gone
+/// after `deadtime`, like any other.
 pub(super) fn describe_refused_packets(cluster: &Cluster, now: Timestamp) -> Option<String> {
-    let last = cluster.wire_versions().last_refused.as_ref().filter(|last| now.since(last.at) < RECENT_REFUSAL_AGE)?;
+    let max_age = cluster.config().cluster.timing.deadtime + REFUSAL_REPORT_DELAY;
+    let last = cluster.wire_versions().last_refused.as_ref().filter(|last| now.since(last.at) < max_age)?;
     // If a packet of a peer was accepted after the refusal, its key has been corrected.
     let is_refused = |node: &NodeName| cluster.last_heard_at(node).is_none_or(|at| at + REFUSAL_REPORT_DELAY < last.at);
     let is_current = cluster.config().cluster.nodes.iter().filter(|node| *node != cluster.local()).any(is_refused);

@@ -82,6 +82,9 @@ pub(crate) enum ConfigureCommand {
         /// Directory of ha.cf
         #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
         directory: PathBuf,
+        /// Accepted as by the other subcommands; this one never asks for confirmation
+        #[arg(long, short, hide = true)]
+        yes: bool,
     },
     /// Print haresources in crm syntax, for resources.crm
     FromHaresources {
@@ -122,7 +125,7 @@ pub(crate) fn run(socket: &Path, command: &ConfigureCommand) -> Result<Exit, Cli
         ConfigureCommand::Diff { file, update, directory } => change::diff_file(socket, file, *update, directory),
         ConfigureCommand::Add { options, words } => change::add_definition(socket, words, options),
         ConfigureCommand::Remove { options, ids } => change::remove_definitions(socket, ids, options),
-        ConfigureCommand::Role { id, role, directory } => change::set_role(socket, id, role, directory),
+        ConfigureCommand::Role { id, role, directory, yes: _ } => change::set_role(socket, id, role, directory),
         ConfigureCommand::FromHaresources { directory } => haresources::print_haresources_as_crm(directory),
         ConfigureCommand::ToCrm { file } => crate::crm_file::print_as_crm(file),
     }

@@ -111,3 +111,15 @@ fn a_corrected_key_is_not_blamed_for_a_power_loss() {
     cluster.run(ms(3000));
     assert!(cluster.status(B).summary.contains("Bring a back up"), "{}", cluster.status(B).summary);
 }
+
+#[test]
+fn a_node_that_is_switched_off_is_not_said_to_send_refused_packets() {
+    let mut cluster = serving_pair();
+    cluster.kill(A);
+    cluster.act(&Act::WrongKey(A, true));
+    cluster.start(A);
+    cluster.run(ms(3000));
+    cluster.power_off(A);
+    cluster.run(ms(3000));
+    assert!(cluster.status(B).summary.contains("Bring a back up"), "{}", cluster.status(B).summary);
+}

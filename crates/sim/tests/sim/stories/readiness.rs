@@ -91,3 +91,19 @@ fn a_node_publishes_its_failed_tests_and_starts() {
     cluster.run(ms(1000));
     assert_published(&cluster, B, "start-failed::10.0.0.50");
 }
+
+/// Harm: a group that would certainly be lost is reported as one that might survive.
+#[test]
+fn the_protection_line_names_a_certain_risk_before_an_uncertain_one() {
+    let mut cluster = start_pair(|layout| layout.variants[0].push(group(&["a"], vec![address("10.0.0.51")])));
+    cluster.feed_input(B, hearth_controller::Input::Readiness([(IP.into(), "its test has failed".into())].into()));
+    cluster.run(ms(1000));
+    let protection = cluster.status(A).protection;
+    assert!(protection.contains("10.0.0.50 might not survive"), "{protection}");
+
+    let name = Some("10.0.0.51".into());
+    cluster.request_and_wait(A, Request::Maintenance { on: true, name, since: String::new(), since_ms: 0 });
+    cluster.run(ms(1000));
+    let protection = cluster.status(A).protection;
+    assert!(protection.contains("10.0.0.51 would not survive"), "{protection}");
+}
