@@ -129,12 +129,15 @@ impl<'a> ScoringEngine<'a> {
     /// Promotes a clone only on the nodes in `primaries`. The flag is true where no promotion score is needed.
     pub fn keep_promotions(&mut self, unit: usize, primaries: BTreeMap<usize, bool>) {
         self.facts.provisional_primaries.insert(unit, primaries);
-        self.suspend_balancing();
     }
 
-    /// Keeps resources from moving between nodes with equal scores. The load that decides such a move is about to change.
-    pub fn suspend_balancing(&mut self) {
-        self.indexed.primitives.iter_mut().for_each(|primitive| primitive.stickiness = primitive.stickiness.max(1));
+    /// Keeps resources from moving between nodes with equal scores, except for the top-level resources in `moving`. The load
+    /// that decides such a move is about to change.
+    pub fn suspend_balancing(&mut self, moving: &[usize]) {
+        for (_, unit_info) in self.indexed.units.iter().enumerate().filter(|(unit, _)| !moving.contains(unit)) {
+            let members = &mut self.indexed.primitives[unit_info.members.clone()];
+            members.iter_mut().for_each(|primitive| primitive.stickiness = primitive.stickiness.max(1));
+        }
     }
 
     /// Sets a node attribute that an agent or an operator has set at run time.

@@ -45,6 +45,8 @@ pub(crate) struct PlacementContext<'a> {
     pub(super) undecided_clones: &'a [usize],
     /// True while the load of the nodes depends on a promotable clone that is starting or recovering from a failure.
     pub(super) suspends_balancing: bool,
+    /// The top-level resources whose moves have begun, and continue although the balancing is suspended.
+    pub(super) moving_units: &'a [usize],
 }
 
 /// The ways in which one placement deviates from the cluster state. Top-level resources are identified by their indices
@@ -81,6 +83,7 @@ impl<'a> PlacementContext<'a> {
             assumptions: PlacementAssumptions::default(),
             undecided_clones: &[],
             suspends_balancing: false,
+            moving_units: &[],
         };
         PlacementContext {
             positions: context.model.units.iter().map(|unit| context.current_occupancy(unit)).collect(),
@@ -330,7 +333,7 @@ impl<'a> PlacementContext<'a> {
                 false => awaits_fence(state, node),
             };
             if is_load_changing || self.suspends_balancing {
-                engine.suspend_balancing();
+                engine.suspend_balancing(self.moving_units);
             }
         }
     }

@@ -29,19 +29,22 @@ impl PlacementContext<'_> {
             |unit: &usize| !displaced.is_empty() && self.unstarted_members(&units[*unit], scored).next().is_some();
         let mut undecided: Vec<usize> = (0..units.len()).filter(is_incomplete).collect();
 
+        // A move in progress may be the reason why the instances are restarting. If it were cancelled, it would begin again as
+        // soon as they are running.
+        let departures = |transition: Option<&PlacementTransition>| {
+            transition.filter(|_| !undecided.is_empty()).map(|it| it.departures(&self.positions)).unwrap_or_default()
+        };
+        let moving_units = &Vec::from_iter(&departures(earlier) & &departures(pending.as_ref()))[..];
+
         let mut keeps_promotions = true;
         while !undecided.is_empty() {
             let undecided_clones = if keeps_promotions { &undecided[..] } else { &[] };
-            let context = PlacementContext { undecided_clones, suspends_balancing: true, ..self.clone() };
+            let context = PlacementContext { undecided_clones, suspends_balancing: true, moving_units, ..self.clone() };
             let (mut targets, transition) = context.targets(earlier);
             self.withhold_speculative_starts(scored, &mut targets);
             undecided_clones.iter().for_each(|unit| self.withhold_unscored_roles(&units[*unit], &mut targets));
-            // A move in progress may be the reason why the instances are restarting. If it were cancelled, it would begin again
-            // as soon as they are running.
-            let cancels_move = earlier.zip(pending.as_ref()).is_some_and(|(earlier, pending)| {
-                let remaining = transition.as_ref().map(|it| it.departures(&self.positions)).unwrap_or_default();
-                !(&earlier.departures(&self.positions) & &pending.departures(&self.positions)).is_subset(&remaining)
-            });
+            let remaining = transition.as_ref().map(|it| it.departures(&self.positions)).unwrap_or_default();
+            let cancels_move = moving_units.iter().any(|unit| !remaining.contains(unit));
             let still_displaced = self.displaced_groups(&targets);
             let is_harmful = cancels_move || !still_displaced.is_subset(&displaced);
             if is_harmful && core::mem::take(&mut keeps_promotions) {
