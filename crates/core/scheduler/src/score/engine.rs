@@ -131,13 +131,10 @@ impl<'a> ScoringEngine<'a> {
         self.facts.provisional_primaries.insert(unit, primaries);
     }
 
-    /// Keeps resources from moving between nodes with equal scores, except for the top-level resources in `moving`. The load
-    /// that decides such a move is about to change.
-    pub fn suspend_balancing(&mut self, moving: &[usize]) {
-        for (_, unit_info) in self.indexed.units.iter().enumerate().filter(|(unit, _)| !moving.contains(unit)) {
-            let members = &mut self.indexed.primitives[unit_info.members.clone()];
-            members.iter_mut().for_each(|primitive| primitive.stickiness = primitive.stickiness.max(1));
-        }
+    /// Raises the stickiness of the members of a top-level resource to at least `minimum`.
+    pub fn raise_stickiness(&mut self, unit: usize, minimum: i32) {
+        let members = &mut self.indexed.primitives[self.indexed.units[unit].members.clone()];
+        members.iter_mut().for_each(|primitive| primitive.stickiness = primitive.stickiness.max(minimum));
     }
 
     /// Sets a node attribute that an agent or an operator has set at run time.

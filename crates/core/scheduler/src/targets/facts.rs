@@ -45,7 +45,7 @@ pub(crate) struct PlacementContext<'a> {
     pub(super) undecided_clones: &'a [usize],
     /// True while the load of the nodes depends on a promotable clone that is starting or recovering from a failure.
     pub(super) suspends_balancing: bool,
-    /// The top-level resources whose moves have begun, and continue although the balancing is suspended.
+    /// The top-level resources whose moves have begun. Neither missing promotion scores nor a changing load cancels them.
     pub(super) moving_units: &'a [usize],
 }
 
@@ -257,6 +257,7 @@ impl<'a> PlacementContext<'a> {
         }
 
         self.set_node_states(&mut engine);
+        self.postpone_preferred_moves(&mut engine);
         self.ban_failed_nodes(&mut engine);
         self.ban_ineligible_nodes(&mut engine);
         exceptions.evicted_units.iter().for_each(|(unit, node_index)| {
@@ -319,6 +320,7 @@ impl<'a> PlacementContext<'a> {
     }
 
     fn set_node_states(&self, engine: &mut ScoringEngine<'_>) {
+        let mut suspends_balancing = self.suspends_balancing;
         for (node_index, obstacle) in self.node_wide_obstacles().iter().enumerate() {
             match obstacle {
                 None => engine.set_online(node_index),
@@ -328,13 +330,15 @@ impl<'a> PlacementContext<'a> {
             }
 
             let (state, node) = (self.cluster_state, &self.cluster_state.node_order[node_index]);
-            let is_load_changing = match state.is_admitted(node) {
+            suspends_balancing |= match state.is_admitted(node) {
                 true => obstacle.as_ref().is_some_and(|obstacle| obstacle.eviction.is_none()),
                 false => awaits_fence(state, node),
             };
-            if is_load_changing || self.suspends_balancing {
-                engine.suspend_balancing(self.moving_units);
-            }
+        }
+
+        // The load that decides between nodes with equal scores is about to change.
+        if suspends_balancing {
+            self.resting_units().for_each(|unit| engine.raise_stickiness(unit, 1));
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use super::facts::{PlacementContext, promotion_score};
 use super::{PlacementTransition, Targets};
+use crate::score::ScoringEngine;
 use crate::steps::Planner;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -14,6 +15,9 @@ use hearth_cib::ResourceState;
 use hearth_model::PlacementUnit;
 use hearth_model::graph::Action;
 use hearth_types::{GroupId, NodeName, ResourceId, ResourceSpec};
+
+/// A stickiness that outweighs any usual preference, but no mandatory constraint.
+const PROVISIONAL_STICKINESS: i32 = 100_000;
 
 impl PlacementContext<'_> {
     /// Returns targets that keep the present promotions of the clones with starting instances, if they stop only part of
@@ -72,6 +76,21 @@ impl PlacementContext<'_> {
             return Some((targets, transition));
         }
         None
+    }
+
+    /// Keeps the resources that are connected with an undecided clone from moving for a mere preference. The node that they prefer
+    /// may be free only because nothing is promoted yet.
+    pub(super) fn postpone_preferred_moves(&self, engine: &mut ScoringEngine<'_>) {
+        if !self.undecided_clones.is_empty() {
+            let related = self.resting_units().filter(self.relation_to(self.undecided_clones));
+            let primitives_and_groups = related.filter(|unit| self.model.units[*unit].clone.is_none());
+            primitives_and_groups.for_each(|unit| engine.raise_stickiness(unit, PROVISIONAL_STICKINESS));
+        }
+    }
+
+    /// Returns the top-level resources whose moves have not begun.
+    pub(super) fn resting_units(&self) -> impl Iterator<Item = usize> {
+        (0..self.model.units.len()).filter(|unit| !self.moving_units.contains(unit))
     }
 
     /// Returns true if an instance is starting or restarting, and has not failed.

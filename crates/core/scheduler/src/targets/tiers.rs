@@ -309,6 +309,13 @@ impl PlacementContext<'_> {
         sets
     }
 
+    /// Returns a test of whether colocations and orders connect a top-level resource with one of `units`.
+    pub(super) fn relation_to(&self, units: &[usize]) -> impl FnMut(&usize) -> bool + use<> {
+        let mut partition = self.related_units();
+        let roots: Vec<usize> = units.iter().map(|unit| partition.find(*unit)).collect();
+        move |unit| roots.contains(&partition.find(*unit))
+    }
+
     /// Partitions the top-level resources into sets that colocations and orders connect.
     fn related_units(&self) -> UnionFind {
         let (mut partition, indices) = (UnionFind::new(self.model.units.len()), self.unit_indices());
