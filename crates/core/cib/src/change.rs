@@ -119,6 +119,7 @@ const PLACEHOLDER: &str = "{}";
 
 /// The changes that are displayed differently from their stored form. The first match applies.
 const DISPLAY_TEMPLATES: &[(ChangeKind, &str)] = &[
+    (ChangeKind::Moved, "{} was assigned to {}: {}"),
     (ChangeKind::ForcedEpoch, "epoch {} began; voters: {} (permit: {})"),
     (ChangeKind::Epoch, "epoch {} began; voters: {}"),
     (ChangeKind::FailureExpired, "the {} failure of {} on {} expired"),

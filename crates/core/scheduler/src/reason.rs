@@ -139,7 +139,7 @@ const CONDITION_SPELLINGS: &[(Condition, &[&str], &str)] = &[
         ],
         "was still probing its resources",
     ),
-    (Condition::Standby, &["is in standby"], "was drained"),
+    (Condition::Standby, &["is in standby", "is drained"], "was drained"),
     (Condition::Quarantined, &["is quarantined"], "was quarantined"),
     (Condition::CheckFails, &["fails the check"], "failed the check"),
     (Condition::CheckPending, &["has no result of the check"], "had no result of the check"),

@@ -43,6 +43,7 @@ fn a_stored_change_is_reworded_for_display() {
     let describe = |text: &str| LastChange { index: Index(1), text: text.into() }.display_text();
     for (stored, displayed) in [
         ("a was lost", "a went down"),
+        ("epoch moved to b: a is out of memory", "epoch was assigned to b: a is out of memory"),
         (
             "a was lost; its peer continues alone (fenced)",
             "a went down; its peer continued without it (permit: fenced)",
@@ -54,7 +55,7 @@ fn a_stored_change_is_reworded_for_display() {
     ] {
         assert_eq!(describe(stored), displayed);
     }
-    for unchanged in ["", "a joined", "a is off: its power was lost", "epoch moved to b: a is out of memory"] {
+    for unchanged in ["", "a joined", "a is off: its power was lost"] {
         assert_eq!(describe(unchanged), unchanged);
     }
 }

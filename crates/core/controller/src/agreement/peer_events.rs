@@ -63,7 +63,10 @@ impl Agreement {
             }
             PeerEvent::Died { node, silence } => {
                 if cx.cluster.has_announced_exit(&node) {
-                    let text = format!("{node} no longer sends heartbeats because hearthd was stopped there.");
+                    let text = match cx.cluster.members().rejected_packets(&node, now) {
+                        Some(_) => format!("hearthd on {node} was stopped, and its packets have been refused since."),
+                        None => format!("{node} no longer sends heartbeats because hearthd was stopped there."),
+                    };
                     cx.fx.events.record_cause(now, Severity::Info, "node-stopped", &node, text);
                 } else {
                     let text = format!("{node} is dead: no heartbeat on any link for {} ms.", ms(silence));

@@ -331,14 +331,17 @@ fn group_limited_event(
 }
 
 fn override_event(change: &Override, requester: &str) -> (Severity, &'static str, String, String) {
-    let (name, subject) = match change {
-        Override::Standby(node) => ("node-standby", node.as_str()),
-        Override::Online(node) => ("node-online", node.as_str()),
-        Override::Disable(_) => ("resource-disabled", "record"),
-        Override::Enable(_) => ("resource-enabled", "record"),
-        Override::Restart(_) => ("restart-requested", "record"),
+    let (name, subject, request) = match change {
+        Override::Standby(node) => ("node-standby", node.as_str(), format!("the drain of {node}")),
+        Override::Online(node) => ("node-online", node.as_str(), format!("the return of {node} to service")),
+        Override::Disable(names) => ("resource-disabled", "record", format!("the stop of {}", names.join(", "))),
+        Override::Enable(names) => ("resource-enabled", "record", format!("the start of {}", names.join(", "))),
+        Override::Restart(ids) => {
+            let names: Vec<&str> = ids.iter().map(ResourceId::as_str).collect();
+            ("restart-requested", "record", format!("the restart of {}", names.join(", ")))
+        }
     };
-    (Severity::Info, name, subject.to_owned(), format!("{requester} ran `hearth {change}`."))
+    (Severity::Info, name, subject.to_owned(), format!("{requester} requested {request}."))
 }
 
 fn node_off_event(node: &NodeName, confirmation: &str) -> (Severity, &'static str, String, String) {

@@ -348,8 +348,8 @@ fn planner_stop_reason(placement: Option<&GroupPlacement>) -> Option<StopReason>
     Some(StopReason { text: placement.blocked.clone()?, includes_remedy: placement.includes_remedy })
 }
 
-/// Returns why a group is not running although the planner reports no blocker. A silent owner or a failure on the owner
-/// is preferred to the reason for the group's placement, because it explains more.
+/// Returns why a group is not running although the planner reports no blocker. A silent owner, a failure on the owner
+/// or a missing quorum is preferred to the reason for the group's placement, because it explains more.
 fn fallback_stop_reason(
     cluster: &Cluster,
     cluster_state: &ClusterState,
@@ -370,6 +370,7 @@ fn fallback_stop_reason(
             format!("the {action} of {id} failed on {node} ({})", summarize_failure(&failure.message))
         }
         (RunState::Failed, Some(assignment), None) => format!("a resource has just failed on {}", assignment.node),
+        (RunState::Stopped, Some(_), _) if !cluster.has_quorum() => cluster.describe_missing_peers(),
         _ => placement_reason(assignment, placement),
     };
     StopReason { text, includes_remedy: placement.is_some_and(|placement| placement.includes_remedy) }

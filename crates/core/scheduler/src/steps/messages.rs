@@ -205,7 +205,7 @@ impl Planner<'_> {
 /// Returns why no other node can have a group, if an obstacle keeps it on its `owner`.
 pub(super) fn hold_reason(owner: &Candidate) -> Option<String> {
     let obstacle = owner.obstacle.as_ref().filter(|obstacle| obstacle.eviction.is_none())?;
-    Some(format!("could run it, but must wait: {} {}", owner.node, render_condition(&obstacle.text)))
+    Some(format!("would have to wait: {} {}", owner.node, render_condition(&obstacle.text)))
 }
 
 /// Returns why a promoted role is not running, if the placement is waiting for a promotion score.

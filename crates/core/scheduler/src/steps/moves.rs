@@ -241,9 +241,9 @@ impl Planner<'_> {
         })?;
 
         let reason = format!("{} will run there too", uncovered.id);
-        // The reason for the group's placement has not changed.
-        let entry =
-            Entry::Assign { group: group.id.clone(), node: node.clone(), reason: self.assignment_reason(group) };
+        // The reason for the placement stays, but the new entry must not report a condition that has ended as current.
+        let placement_reason = self.render_reason(group, self.assignment_reason(group));
+        let entry = Entry::Assign { group: group.id.clone(), node: node.clone(), reason: placement_reason };
         wait_reason(self.propose(entry, Cause::Member, &reason))
     }
 

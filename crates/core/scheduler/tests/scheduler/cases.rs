@@ -111,7 +111,7 @@ fn every_stored_spelling_of_a_condition_is_recognised() {
                 "has not reported yet what runs there",
             ],
         ),
-        (Condition::Standby, &["is in standby"]),
+        (Condition::Standby, &["is in standby", "is drained"]),
         (Condition::Quarantined, &["is quarantined"]),
         (Condition::CheckFails, &["fails the check"]),
         (Condition::CheckPending, &["has no result of the check"]),

@@ -68,7 +68,9 @@ fn an_owner_that_boots_without_a_network_reports_no_start() {
     cluster.run(ms(3000));
     cluster.start(A);
     cluster.run(ms(5000));
-    assert_eq!(cluster.status(A).groups[0].state, "stopped", "{}", cluster.report());
+    let group = &cluster.status(A).groups[0];
+    assert_eq!(group.state, "stopped", "{}", cluster.report());
+    assert!(!group.reason.contains("preferred") && group.reason.contains(" b"), "{}", group.reason);
 }
 
 #[test]
@@ -122,4 +124,22 @@ fn a_node_that_is_switched_off_is_not_said_to_send_refused_packets() {
     cluster.power_off(A);
     cluster.run(ms(3000));
     assert!(cluster.status(B).summary.contains("Bring a back up"), "{}", cluster.status(B).summary);
+}
+
+#[test]
+fn a_new_member_does_not_report_an_old_failure_as_current() {
+    let configure = |layout: &mut Layout| {
+        layout.auto_failback = false;
+        layout.variants.push(vec![group(&["a"], vec![address(IP), script("web")])]);
+    };
+    let mut cluster = TestCluster::with_layout(2, vec![group(&["a"], vec![address(IP)])], configure).start_serving();
+    cluster.power_off(A);
+    cluster.run(ms(3000));
+    cluster.start(A);
+    cluster.run(ms(3000));
+    [A, B].into_iter().for_each(|node| cluster.act(&Act::Reload(node, 1)));
+    cluster.run(ms(3000));
+
+    let (_, event) = cluster.events(B).rfind(|(_, event)| event.name == "group-assigned").unwrap();
+    assert_eq!(event.text, "10.0.0.50 will run on b: a was down.");
 }

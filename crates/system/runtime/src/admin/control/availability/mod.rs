@@ -512,7 +512,10 @@ impl GroupHistory {
         let to_view = |outage: &Outage| OutageView {
             from_ms: outage.from_ms,
             took_ms: outage.to_ms.map(|to| to.saturating_sub(outage.from_ms)),
-            cause: outage.cause.clone(),
+            cause: match outage.cause.as_str() {
+                UNOBSERVED_CAUSE => format!("{UNOBSERVED_CAUSE}, so the duration is an estimate"),
+                cause => cause.to_owned(),
+            },
             failover: outage.failover.clone(),
         };
         AvailabilityView {

@@ -3,7 +3,7 @@
 //! The other nodes store the outages as attributes in the cluster state, which every node receives when it returns.
 //! Otherwise the node that died would be the only one whose figures omit the resulting outage.
 
-use super::{Availability, GroupHistory, Outage};
+use super::{Availability, GroupHistory, Outage, UNOBSERVED_CAUSE};
 use hearth_api::{AttributeScope, AttributeView, Request, Status};
 
 /// The attribute set in the cluster state that holds the outages, with one attribute for each group.
@@ -73,7 +73,8 @@ impl Availability {
             for outage in reported.iter().filter(|outage| is_missed(outage)) {
                 // The reporting node may have been off for longer than this one, which saw the group running until
                 // `from_ms`. Move the start of such an outage to that time.
-                let is_too_early = outage.from_ms.saturating_add(START_TOLERANCE_MS) < from_ms;
+                let tolerance_ms = if outage.cause == UNOBSERVED_CAUSE { 0 } else { START_TOLERANCE_MS };
+                let is_too_early = outage.from_ms.saturating_add(tolerance_ms) < from_ms;
                 let start = if is_too_early { from_ms } else { outage.from_ms };
                 let is_new = history.merge_outage(Outage { from_ms: start.max(earliest), ..outage.clone() });
                 history.has_correction |= is_new && is_too_early;
@@ -144,20 +145,31 @@ mod tests {
         assert_eq!(history.recent_outages_json(), json);
     }
 
+    /// Merges an outage that a peer reports for the time from `off_ms` on, and returns the resulting outages.
+    fn merge_report(known: Vec<Outage>, reported: Outage, off_ms: u64) -> Vec<Outage> {
+        let mut availability = Availability::default();
+        availability.groups.insert("web".into(), GroupHistory { outages: known, ..GroupHistory::default() });
+        let mut attribute = serde_json::to_value(AttributeScope::Set { set: ATTRIBUTE_SET.to_owned() }).unwrap();
+        attribute["name"] = "web".into();
+        attribute["value"] = serde_json::to_string(&[reported]).unwrap().into();
+
+        let status = Status { attributes: vec![serde_json::from_value(attribute).unwrap()], ..Status::default() };
+        assert!(availability.merge_reports(&status, (off_ms, 6000)));
+        availability.groups["web"].outages.clone()
+    }
+
     /// Harm: the last move before a power failure disappears from the history, because the blackout begins where it ends.
     #[test]
     fn missed_outage_does_not_replace_the_preceding_one() {
         let outage = |from_ms, to_ms| Outage { from_ms, to_ms: Some(to_ms), cause: "a cause".into(), failover: None };
-        let mut availability = Availability::default();
-        availability
-            .groups
-            .insert("web".into(), GroupHistory { outages: vec![outage(900, 1000)], ..GroupHistory::default() });
-        let mut attribute = serde_json::to_value(AttributeScope::Set { set: ATTRIBUTE_SET.to_owned() }).unwrap();
-        attribute["name"] = "web".into();
-        attribute["value"] = serde_json::to_string(&[outage(1000, 5000)]).unwrap().into();
+        let merged = merge_report(vec![outage(900, 1000)], outage(1000, 5000), 1000);
+        assert_eq!(merged, [outage(900, 1000), outage(1001, 5000)]);
+    }
 
-        let status = Status { attributes: vec![serde_json::from_value(attribute).unwrap()], ..Status::default() };
-        assert!(availability.merge_reports(&status, (1000, 6000)));
-        assert_eq!(availability.groups["web"].outages, [outage(900, 1000), outage(1001, 5000)]);
+    /// Harm: the seconds in which this node outlived its peer count as an outage.
+    #[test]
+    fn estimated_outage_begins_after_the_last_local_observation() {
+        let outage = |from_ms| Outage { from_ms, to_ms: Some(5000), cause: UNOBSERVED_CAUSE.into(), failover: None };
+        assert_eq!(merge_report(Vec::new(), outage(1000), 3000), [outage(3000)]);
     }
 }

@@ -284,6 +284,7 @@ fn group_that_is_down_after_a_restart_was_down_since_the_last_observation() {
     availability.observe(&status_at(3, "starting", "web1"));
     availability.observe(&status_at(4, "started", "web1"));
     assert_eq!(availability.views(START_MS + 4 * HOUR_MS)[0].year, 0.25);
+    assert!(availability.views(START_MS + 4 * HOUR_MS)[0].outages[0].cause.ends_with("is an estimate"));
     // Another node was running the group while this one was off.
     let mut availability = after_restart(availability, 4);
     availability.observe(&status_at(12, "started", "web2"));
