@@ -104,6 +104,10 @@ pub fn connect_pair() -> PeerHost {
     run(&format!("ip link set far netns {}", peer.id));
     configure_interface("eth0", 1);
     peer.run(|| configure_interface("far", 2));
+    // The kernel passes the carrier on to the routes asynchronously.
+    wait_until("the carrier of eth0", || {
+        !["ip route", "ip -6 route"].iter().any(|command| command_output(command).contains("linkdown"))
+    });
     peer
 }
 
