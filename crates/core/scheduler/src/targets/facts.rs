@@ -168,18 +168,12 @@ impl<'a> PlacementContext<'a> {
         for index in self.undecided_clones {
             let unit = &self.model.units[*index];
             // If there is a role for every instance, a primary that moves will be promoted on its new node too.
-            let (Occupancy { nodes, promoted: current }, roles) =
-                (self.current_occupancy(unit), self.promoted_roles(unit).len());
+            let (current, roles) = (self.current_occupancy(unit).promoted, self.promoted_roles(unit).len());
             let limit = unit.meta(&self.model.defaults).clone_max.map_or(usize::MAX, |max| max as usize);
             let promotes_all = !current.is_empty() && limit <= roles;
             let primaries = (0..state.node_order.len()).filter(|node| promotes_all || current.contains(node));
             let is_starting = |node: usize| self.is_instance_starting(unit, &state.node_order[node]);
             engine.keep_promotions(*index, primaries.map(|node| (node, is_starting(node))).collect());
-
-            // Its score may be all that keeps a restarting primary of a limited clone on its node.
-            let is_restarting = nodes.len() >= limit && current.iter().any(|node| is_starting(*node));
-            let others = (0..state.node_order.len()).filter(|node| is_restarting && !nodes.contains(node));
-            others.for_each(|node| engine.exclude_node(*index, node));
         }
         self.pin_units(&mut engine, &self.assumptions.pinned_units);
 

@@ -78,13 +78,12 @@ impl PlacementContext<'_> {
         None
     }
 
-    /// Keeps the resources that are connected with an undecided clone from moving for a mere preference. The node that they prefer
-    /// may be free only because nothing is promoted yet.
+    /// Keeps the undecided clones, and the resources that are connected with them, from moving for a mere preference. A missing
+    /// score may outweigh that preference, or lead to a promotion that bans the preferred node.
     pub(super) fn postpone_preferred_moves(&self, engine: &mut ScoringEngine<'_>) {
         if !self.undecided_clones.is_empty() {
             let related = self.resting_units().filter(self.relation_to(self.undecided_clones));
-            let primitives_and_groups = related.filter(|unit| self.model.units[*unit].clone.is_none());
-            primitives_and_groups.for_each(|unit| engine.raise_stickiness(unit, PROVISIONAL_STICKINESS));
+            related.for_each(|unit| engine.raise_stickiness(unit, PROVISIONAL_STICKINESS));
         }
     }
 

@@ -63,6 +63,7 @@ const AS_DRAWN: &[(u64, &str)] = &[
     (7_800_000_287, "a resource starts apart from a colocated predecessor whose move an unmanaged primary prevents"),
     (7_900_000_809, "a resource stops while a move that evens out the load restarts a clone that its primary needs"),
     (8_000_006_263, "a group begins to move to a node that it prefers, and that the first promotion then bans"),
+    (8_100_002_236, "the restart of a limited clone's replica begins to move it, because its score is missing"),
     (7_700_001_500, "the checker does not know that a failed promotion makes a move pointless"),
     (7_200_001_783, "a dependent stops for a move of its predecessor that an unmanaged dependent prevents"),
     (7_300_002_110, "the checker overlooks the move of a clone that only its colocation limits to one node"),
