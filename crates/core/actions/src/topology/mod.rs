@@ -51,7 +51,7 @@ pub(crate) struct Resource {
     pub vertex: usize,
     /// The index of its group in the model, or `None` if it was removed.
     pub group: Option<usize>,
-    /// A number that it shares with the resources that must run on the same node, such as those of its group.
+    /// The number of its set of resources that must run on the same node. The set includes the rest of its group.
     pub colocation_set: Option<usize>,
     pub previous: Option<usize>,
     pub next: Option<usize>,

@@ -55,7 +55,7 @@ fn a_stored_change_is_reworded_for_display() {
     ] {
         assert_eq!(describe(stored), displayed);
     }
-    for unchanged in ["", "a joined", "a is off: its power was lost"] {
+    for unchanged in ["", "a joined", "a is off: its power was lost", "epoch stopped on b: a is out of memory"] {
         assert_eq!(describe(unchanged), unchanged);
     }
 }

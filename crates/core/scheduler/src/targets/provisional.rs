@@ -16,7 +16,7 @@ use hearth_model::PlacementUnit;
 use hearth_model::graph::Action;
 use hearth_types::{GroupId, NodeName, ResourceId, ResourceSpec};
 
-/// A stickiness that outweighs any usual preference, but no mandatory constraint.
+/// The stickiness of each member while a promotion is undecided. It outweighs any usual preference, but never a ban.
 const PROVISIONAL_STICKINESS: i32 = 100_000;
 
 impl PlacementContext<'_> {
@@ -78,8 +78,8 @@ impl PlacementContext<'_> {
         None
     }
 
-    /// Keeps the undecided clones, and the resources that are connected with them, from moving for a mere preference. A missing
-    /// score may outweigh that preference, or lead to a promotion that bans the preferred node.
+    /// Keeps the undecided clones, and the resources that are connected with them, from moving for a mere preference. The score
+    /// that is missing may outweigh that preference, or lead to a promotion that bans the preferred node.
     pub(super) fn postpone_preferred_moves(&self, engine: &mut ScoringEngine<'_>) {
         if !self.undecided_clones.is_empty() {
             let related = self.resting_units().filter(self.relation_to(self.undecided_clones));

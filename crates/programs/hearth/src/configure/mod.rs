@@ -82,7 +82,7 @@ pub(crate) enum ConfigureCommand {
         /// Directory of ha.cf
         #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
         directory: PathBuf,
-        /// Accepted as by the other subcommands; this one never asks for confirmation
+        /// Accepted for consistency with the other subcommands; `role` never asks for confirmation
         #[arg(long, short, hide = true)]
         yes: bool,
     },
