@@ -21,6 +21,7 @@ extern crate alloc;
 
 mod cycles;
 mod delays;
+mod disjoint_sets;
 mod instance;
 mod interruption;
 mod postponement;
@@ -37,6 +38,7 @@ use alloc::vec::Vec;
 use hearth_model::graph::Action;
 use hearth_types::{NodeName, ResourceId};
 
+pub use disjoint_sets::DisjointSets;
 pub use instance::{Control, Instance, Phase, Presence, StopCause};
 pub use topology::{Definitions, RemovedResource, Replacement};
 use topology::{Need, Topology};

@@ -7,28 +7,7 @@ use alloc::vec::Vec;
 use hearth_model::graph::{Action, EdgeStrength};
 
 use super::{Component, Topology};
-
-/// A union-find structure over resources.
-struct DisjointSets(Vec<usize>);
-
-impl DisjointSets {
-    fn root(&mut self, mut index: usize) -> usize {
-        while self.0[index] != index {
-            self.0[index] = self.0[self.0[index]];
-            index = self.0[index];
-        }
-        index
-    }
-
-    fn join(&mut self, indices: impl IntoIterator<Item = usize>) {
-        let mut indices = indices.into_iter();
-        let Some(first) = indices.next().map(|index| self.root(index)) else { return };
-        for index in indices {
-            let root = self.root(index);
-            self.0[root] = first;
-        }
-    }
-}
+use crate::DisjointSets;
 
 impl Topology {
     /// Fills in the components, the ranks and the reverse edges of the needs.
@@ -125,7 +104,7 @@ impl Topology {
     }
 
     fn connected_sets(&self) -> DisjointSets {
-        let mut sets = DisjointSets((0..self.resources.len()).collect());
+        let mut sets = DisjointSets::new(self.resources.len());
         for (index, resource) in self.resources.iter().enumerate() {
             let related = [&resource.former_followers, &resource.conflicts, &resource.starts_after];
             sets.join(related.into_iter().flatten().chain(&resource.previous).copied().chain([index]));

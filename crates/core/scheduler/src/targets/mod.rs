@@ -4,6 +4,7 @@ mod demand;
 pub(crate) mod facts;
 mod failures;
 mod provisional;
+mod relations;
 mod restriction;
 mod tiers;
 mod transition;

@@ -8,37 +8,14 @@ use super::facts::{PlacementContext, PlacementExceptions};
 use super::restriction::{TierRestriction, TierSubject};
 use crate::eligible::{Eligibility, NodeTier, may_tiers_differ};
 use crate::score::UnitPlacement;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::vec;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use hearth_model::{Constraint, Name, Role, Score};
-use hearth_types::{GroupId, GroupSpec, NodeName};
+use hearth_types::{GroupSpec, NodeName};
 
 /// Returns the top-level resources that run fewer members or roles in the placement `after` than in `before`.
 pub(super) fn units_running_less(before: &[UnitPlacement], after: &[UnitPlacement]) -> impl Iterator<Item = usize> {
     (0..after.len()).filter(|unit| after[*unit].running_count() < before[*unit].running_count())
-}
-
-/// A partition of the numbers below some bound (union-find).
-struct UnionFind(Vec<usize>);
-
-impl UnionFind {
-    fn new(count: usize) -> UnionFind {
-        UnionFind((0..count).collect())
-    }
-
-    fn find(&mut self, mut index: usize) -> usize {
-        while self.0[index] != index {
-            self.0[index] = self.0[self.0[index]];
-            index = self.0[index];
-        }
-        index
-    }
-
-    fn join(&mut self, a: usize, b: usize) {
-        let (a, b) = (self.find(a), self.find(b));
-        self.0[a] = b;
-    }
 }
 
 impl PlacementContext<'_> {
@@ -160,7 +137,7 @@ impl PlacementContext<'_> {
                 for unit in reduced {
                     let related = related.get_or_insert_with(|| self.related_units());
                     let is_tied =
-                        |index: &&usize| related.find(restrictions[**index].subjects[0].unit) == related.find(unit);
+                        |index: &&usize| related.root(restrictions[**index].subjects[0].unit) == related.root(unit);
                     too_strict.insert(*violated.iter().rfind(is_tied).unwrap_or(last));
                 }
                 suspects.extend(too_strict.iter().map(|index| restrictions[*index].clone()));
@@ -253,78 +230,5 @@ impl PlacementContext<'_> {
             has_effect.then_some(TierRestriction { subjects, tiers, lowest_tier })
         };
         self.colocated_subjects().into_iter().filter_map(restrict).collect()
-    }
-
-    /// Returns true for the instances of a clone. They are not tied to one node, so they are evaluated separately.
-    fn is_clone_instances(&self, subject: TierSubject) -> bool {
-        !subject.is_promoted && self.model.units[subject.unit].clone.is_some()
-    }
-
-    fn unit_indices(&self) -> BTreeMap<&str, usize> {
-        let units = self.model.units.iter().enumerate();
-        units.flat_map(|(index, unit)| unit.names().map(move |name| (name.text.as_str(), index))).collect()
-    }
-
-    /// Returns the sets of groups that mandatory colocations tie to one node.
-    pub(crate) fn colocated_groups(&self) -> Vec<Vec<GroupId>> {
-        let groups = |subject: &TierSubject| self.groups_of(&self.model.units[subject.unit], subject.is_promoted);
-        let sets = self.colocated_subjects().into_iter().filter(|subjects| subjects.len() > 1);
-        sets.map(|subjects| subjects.iter().flat_map(groups).collect()).collect()
-    }
-
-    /// Returns all top-level resources and promoted roles, grouped by mandatory colocation, in the order of the file.
-    fn colocated_subjects(&self) -> Vec<Vec<TierSubject>> {
-        let (units, indices) = (&self.model.units, self.unit_indices());
-        let is_promotable = |unit: usize| {
-            units[unit].clone.is_some() && units[unit].meta(&self.model.defaults).promotable == Some(true)
-        };
-        let subject = |name: &Name, role: Option<Role>| {
-            let unit = *indices.get(name.text.as_str())?;
-            let subject = TierSubject { unit, is_promoted: role == Some(Role::Promoted) && is_promotable(unit) };
-            // Resources that follow one of several instances or primaries need not share a node.
-            let has_several_roles = subject.is_promoted && self.promoted_roles(&units[unit]).len() > 1;
-            (!self.is_clone_instances(subject) && !has_several_roles).then_some(subject)
-        };
-
-        let mut partition = UnionFind::new(2 * units.len());
-        for constraint in &self.model.constraints {
-            let Constraint::Colocation(colocation) = constraint else { continue };
-            colocation.for_each_pair(|pair| {
-                let ends = subject(pair.dependent, pair.dependent_role).zip(subject(pair.primary, pair.primary_role));
-                if let Some((dependent, primary)) = ends.filter(|_| colocation.score == Score::MUST) {
-                    partition.join(dependent.index(), primary.index());
-                }
-            });
-        }
-
-        let (mut sets, mut numbers) = (Vec::<Vec<TierSubject>>::new(), vec![None; 2 * units.len()]);
-        for unit in (0..units.len()).filter(|unit| !units[*unit].is_fence_device()) {
-            for is_promoted in [false, true].into_iter().filter(|is_promoted| !is_promoted || is_promotable(unit)) {
-                let subject = TierSubject { unit, is_promoted };
-                let number = *numbers[partition.find(subject.index())].get_or_insert(sets.len());
-                sets.resize(sets.len().max(number + 1), Vec::new());
-                sets[number].push(subject);
-            }
-        }
-        sets
-    }
-
-    /// Returns a test of whether colocations and orders connect a top-level resource with one of `units`.
-    pub(super) fn relation_to(&self, units: &[usize]) -> impl FnMut(&usize) -> bool + use<> {
-        let mut partition = self.related_units();
-        let roots: Vec<usize> = units.iter().map(|unit| partition.find(*unit)).collect();
-        move |unit| roots.contains(&partition.find(*unit))
-    }
-
-    /// Partitions the top-level resources into sets that colocations and orders connect.
-    fn related_units(&self) -> UnionFind {
-        let (mut partition, indices) = (UnionFind::new(self.model.units.len()), self.unit_indices());
-        for constraint in
-            self.model.constraints.iter().filter(|constraint| !matches!(constraint, Constraint::Location(_)))
-        {
-            let named = constraint.resources().into_iter().filter_map(|name| indices.get(name.text.as_str()));
-            named.copied().collect::<Vec<_>>().windows(2).for_each(|pair| partition.join(pair[0], pair[1]));
-        }
-        partition
     }
 }

@@ -153,3 +153,27 @@ fn colocated_resources_stay_with_one_whose_move_is_blocked() {
         assert_eq!(locations_after(managed), [[2]; 4], "{ban}");
     }
 }
+
+/// Harm: a resource starts beside one that it must avoid, because an unmanaged resource prevents the move of that one.
+#[test]
+fn a_resource_does_not_start_beside_an_anti_colocated_one_whose_move_is_blocked() {
+    let crm = "primitive disk ocf:heartbeat:Dummy\ncolocation c -inf: backup disk\nlocation k disk 50: c\n\
+               location l disk 500: a\nlocation m backup 100: a\nlocation n db 100: b\n\
+               order p Mandatory: disk db\nprimitive db ocf:heartbeat:Dummy";
+    let (backup, ban) = ("primitive backup ocf:heartbeat:Dummy", "location ban disk -inf: a");
+    let mut layout = layout(&format!("{crm}\n{backup}\n"), 3);
+    let unmanaged = layout.add_crm(&format!("{crm} meta is-managed=false\n{backup} meta target-role=Stopped\n"));
+    let blocked = layout.add_crm(&format!("{crm} meta is-managed=false\n{backup}\n{ban}\n"));
+    let managed = layout.add_crm(&format!("{crm}\n{backup}\n{ban}\n"));
+    let mut world = Simulator::with_healthy_cluster(layout, 1, None);
+    let mut locations_after = |variant| {
+        world.run(ms(3000));
+        (0..3).for_each(|node| world.act(&Act::Reload(node, variant)));
+        world.run(ms(10_000));
+        ["disk", "backup"].map(|id| world.site.running_on(&id.into()))
+    };
+
+    assert_eq!(locations_after(unmanaged), [vec![0], vec![]]);
+    assert_eq!(locations_after(blocked), [vec![0], vec![]]);
+    assert_eq!(locations_after(managed), [[2], [0]]);
+}
