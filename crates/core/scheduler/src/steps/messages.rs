@@ -8,6 +8,7 @@ use crate::targets::GroupTarget;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use hearth_model::graph::Management;
 use hearth_types::{GroupSpec, NodeName};
 
 /// The maximum number of nodes that a reason names. It is limited because the cluster state stores a reason for each
@@ -202,10 +203,16 @@ impl Planner<'_> {
     }
 }
 
-/// Returns why no other node can have a group, if an obstacle keeps it on its `owner`.
-pub(super) fn hold_reason(owner: &Candidate) -> Option<String> {
-    let obstacle = owner.obstacle.as_ref().filter(|obstacle| obstacle.eviction.is_none())?;
-    Some(format!("would have to wait: {} {}", owner.node, render_condition(&obstacle.text)))
+/// Returns why no other node can have a group, if it is not managed, or if an obstacle keeps it on its `owner`.
+pub(super) fn hold_reason(owner: Option<&Candidate>, management: Management) -> Option<String> {
+    let obstacle = owner.and_then(|owner| Some((&owner.node, owner.obstacle.as_ref()?)));
+    let cause = match (obstacle.filter(|(_, obstacle)| obstacle.eviction.is_none()), management) {
+        (Some((node, obstacle)), _) => format!("{node} {}", render_condition(&obstacle.text)),
+        (None, Management::Maintenance) => "the group is in maintenance".into(),
+        (None, Management::Unmanaged) => "the group is unmanaged".into(),
+        (None, Management::Managed) => return None,
+    };
+    Some(format!("would have to wait: {cause}"))
 }
 
 /// Returns why a promoted role is not running, if the placement is waiting for a promotion score.

@@ -203,7 +203,8 @@ impl<'a> Planner<'a> {
         let targets = self.targets.clone();
         let target = targets.get(&group.id);
 
-        let hold = owner.filter(|_| !group.is_instance()).and_then(messages::hold_reason);
+        let management = management_mode(&self.cluster_state, self.view, group);
+        let hold = messages::hold_reason(owner, management).filter(|_| !group.is_instance());
         let alternatives = candidates
             .iter()
             .filter(|candidate| Some(&candidate.node) != node.as_ref())

@@ -171,6 +171,8 @@ fn commands_leave_a_group_in_maintenance_alone() {
     cluster.run(ms(100));
     assert_reply(&mut cluster, resource_request(ResourceAction::Restart, "db"), "Refused", "in maintenance");
     assert_reply(&mut cluster, standby_request("a", true), "Refused", "in maintenance");
+    let why = Request::Why { resource: "db".into() };
+    assert_reply(&mut cluster, why, "Why", "would have to wait: the group is in maintenance");
 }
 
 /// Harm: a running service that is added to the cluster during maintenance is stopped.
