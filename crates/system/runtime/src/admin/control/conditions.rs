@@ -63,7 +63,10 @@ impl ConditionTracker {
                     }
                     self.0.insert(condition, observed);
                 }
-                (ConditionFinding::Cleared(text), Some(previous)) if previous.is_confirmed && is_sender => {
+                // A node that has reported a condition while it was cut off also reports the end, of which the DC knows nothing.
+                (ConditionFinding::Cleared(text), Some(previous))
+                    if previous.is_alert_sent || (previous.is_confirmed && is_sender) =>
+                {
                     send(false, text)
                 }
                 (ConditionFinding::Unknown, Some(previous)) if previous.is_confirmed => {
@@ -189,6 +192,14 @@ mod tests {
         assert_eq!(sent, ["shop is down: b is down.", "shop is running again, on a."]);
         assert_eq!(alert_texts(&[(0, &down), (9, &starting), (30, &starting), (31, &up), (32, &down)]), [""; 0]);
         assert_eq!(alert_texts(&[(0, &starting), (12, &down), (13, &starting), (20, &up)]), sent);
+    }
+
+    #[test]
+    fn a_node_that_was_cut_off_reports_the_end_of_its_outage_after_rejoining() {
+        let isolated = Status { quorum: false, dc: None, ..sample_status("failed", "up", None) };
+        let rejoined = Status { dc: Some("b".into()), ..sample_status("ok", "up", None) };
+        let sent = alert_texts(&[(0, &isolated), (10, &isolated), (20, &rejoined), (30, &rejoined)]);
+        assert_eq!(sent, ["shop may be down: b is down.", "shop is running again, on a."]);
     }
 
     #[test]
