@@ -45,7 +45,7 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
         None => 0,
         Some(text) => clock::parse_since(text, &Zoned::now().with_time_zone(style.zone.clone())).map_err(|reason| {
             CliError::new(Exit::Usage, format!("--since: {reason:#}"))
-                .help("write 10m, 2h 30m, 14:05, 2026-11-21 or 2026-11-21T14:05")
+                .help("write 10m, 2h 30m, today, yesterday, 14:05, 2026-11-21 or 2026-11-21T14:05")
         })?,
     };
 

@@ -128,7 +128,7 @@ impl ReportContext<'_> {
         } else if let Some(refused) = describe_refused_packets(self.cluster, now) {
             ("offline", refused)
         } else if offline.iter().all(is_shut_down) {
-            ("shut down", format!("Start hearthd on {list}."))
+            ("shut down", format!("Boot {list}, or start hearthd there."))
         } else if offline.iter().all(is_alive) {
             ("not a member yet", format!("If this lasts, run `hearth status` on {list}."))
         } else if is_unfenced {
