@@ -67,8 +67,7 @@ impl Solver<'_> {
             && !self.is_released(other)
             && !self.slots[other.slot].loss.is_some();
         let is_irrelevant = |next: ActionRef| {
-            self.has_ended(next)
-                || (is_only_planned && next.action == Action::Stop && !self.slots[next.slot].must_stop())
+            self.is_over(next) || (is_only_planned && next.action == Action::Stop && !self.slots[next.slot].must_stop())
         };
 
         let (mut stack, mut is_seen) = (vec![action], vec![false; 2 * self.slots.len()]);

@@ -74,8 +74,9 @@ impl Solver<'_> {
         let mut waits = Vec::new();
         for DependentStop { slot: other, is_forced, is_member } in self.dependent_stops(slot) {
             // A node keeps the order of its own instances, even if it does not report their stops.
-            let is_same_node = self.slots[other].instance.node == self.slots[slot].instance.node;
-            if self.is_stop_expected(other) || (is_forced && (is_same_node || self.slots[other].is_frozen)) {
+            let is_ordered_by_node = self.slots[other].instance.node == self.slots[slot].instance.node
+                && !self.is_over(ActionRef { slot: other, action: Action::Stop });
+            if self.is_stop_expected(other) || (is_forced && (is_ordered_by_node || self.slots[other].is_frozen)) {
                 let kind = if is_member { BlockerKind::Member } else { BlockerKind::Dependent };
                 waits.push(self.wait_for(kind, other, Action::Stop));
             }

@@ -230,6 +230,11 @@ impl<'a> Solver<'a> {
             && self.resource_of(slot).is_observed
     }
 
+    /// Returns true if a stop has ended, and the planner will not withdraw its instance either. Nothing waits for such a stop.
+    pub(crate) fn is_over(&self, action: ActionRef) -> bool {
+        self.has_ended(action) && !self.is_stop_expected(action.slot)
+    }
+
     /// Returns true if the instance's node can perform the action without a further decision of the planner.
     pub(crate) fn is_released(&self, ActionRef { slot, action }: ActionRef) -> bool {
         let Slot { instance, cause, loss, .. } = &self.slots[slot];
