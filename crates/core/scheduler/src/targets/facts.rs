@@ -41,8 +41,10 @@ pub(crate) struct PlacementContext<'a> {
     /// state is being examined.
     pub(super) positions: Vec<Occupancy>,
     pub(super) assumptions: PlacementAssumptions,
-    /// The clones that keep their present promotions, because some of their promotion scores are still missing.
+    /// The clones that lack some of their promotion scores, because their instances are starting.
     pub(super) undecided_clones: &'a [usize],
+    /// True if those clones keep their present promotions.
+    pub(super) keeps_promotions: bool,
     /// True while the load of the nodes depends on a promotable clone that is starting or recovering from a failure.
     pub(super) suspends_balancing: bool,
     /// The top-level resources whose moves have begun. Neither missing promotion scores nor a changing load cancels them.
@@ -82,6 +84,7 @@ impl<'a> PlacementContext<'a> {
             positions: Vec::new(),
             assumptions: PlacementAssumptions::default(),
             undecided_clones: &[],
+            keeps_promotions: false,
             suspends_balancing: false,
             moving_units: &[],
         };
@@ -165,7 +168,7 @@ impl<'a> PlacementContext<'a> {
         engine.set_positions(&self.positions);
         self.set_stalled_instances(&mut engine);
         engine.restrict_promotion_scores(&self.assumptions.role_only_clones);
-        for index in self.undecided_clones {
+        for index in self.undecided_clones.iter().filter(|_| self.keeps_promotions) {
             let unit = &self.model.units[*index];
             // If there is a role for every instance, a primary that moves will be promoted on its new node too.
             let (current, roles) = (self.current_occupancy(unit).promoted, self.promoted_roles(unit).len());

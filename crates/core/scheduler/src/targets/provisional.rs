@@ -21,8 +21,8 @@ const PROVISIONAL_STICKINESS: i32 = 100_000;
 
 impl PlacementContext<'_> {
     /// Returns targets that keep the present promotions of the clones with starting instances, if they stop only part of
-    /// what `scored` stops. If they stop something else, the targets only postpone the moves that even out the load. `pending` is
-    /// the transition to `scored`, and `earlier` is that of the previous plan.
+    /// what `scored` stops. If they stop something else, the targets only postpone the moves for a preference or for the load.
+    /// `pending` is the transition to `scored`, and `earlier` is that of the previous plan.
     pub(super) fn provisional_targets(
         &self,
         (scored, pending): &(Targets, Option<PlacementTransition>),
@@ -42,11 +42,18 @@ impl PlacementContext<'_> {
 
         let mut keeps_promotions = true;
         while !undecided.is_empty() {
-            let undecided_clones = if keeps_promotions { &undecided[..] } else { &[] };
-            let context = PlacementContext { undecided_clones, suspends_balancing: true, moving_units, ..self.clone() };
+            let context = PlacementContext {
+                undecided_clones: &undecided,
+                keeps_promotions,
+                suspends_balancing: true,
+                moving_units,
+                ..self.clone()
+            };
             let (mut targets, transition) = context.targets(earlier);
             self.withhold_speculative_starts(scored, &mut targets);
-            undecided_clones.iter().for_each(|unit| self.withhold_unscored_roles(&units[*unit], &mut targets));
+            for unit in undecided.iter().filter(|_| keeps_promotions) {
+                self.withhold_unscored_roles(&units[*unit], &mut targets);
+            }
             let remaining = transition.as_ref().map(|it| it.departures(&self.positions)).unwrap_or_default();
             let cancels_move = moving_units.iter().any(|unit| !remaining.contains(unit));
             let still_displaced = self.displaced_groups(&targets);
