@@ -361,13 +361,19 @@ impl<'a> Allocator<'a> {
             self.assign(item, best, false);
         }
 
-        // An unmanaged dependent holds an instance on its node, but must not draw the resources of a promoted role there.
-        if let (Some(row), Allocation { node: Some(node), score: INFINITY, .. }) =
-            (unmerged, self.states[item].allocation)
-        {
-            self.score_row_mut(item).copy_from_slice(&row);
-            self.merge_dependent_scores(item, true, false);
-            self.states[item].allocation.score = self.score_row(item)[node].max(0);
+        // The resources of a promoted role inherit the score of its instance.
+        match (unmerged, self.states[item].allocation) {
+            // An unmanaged dependent holds an instance on its node, but must not draw those resources there.
+            (Some(row), Allocation { node: Some(node), score: INFINITY, .. }) => {
+                self.score_row_mut(item).copy_from_slice(&row);
+                self.merge_dependent_scores(item, true, false);
+                self.states[item].allocation.score = self.score_row(item)[node].max(0);
+            }
+            // An unmanaged instance stays on a node whatever its score there, and so do those resources.
+            (row, Allocation { node: Some(node), score: ..0, .. }) if is_instance => {
+                self.states[item].allocation.score = row.map_or(0, |row| row[node].max(0));
+            }
+            _ => {}
         }
         self.states[item].in_progress = false;
     }
