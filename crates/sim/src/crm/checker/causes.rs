@@ -251,6 +251,13 @@ impl JournalChecker {
                 && unit.members.iter().any(|member| member.name == other.instance.name)
         };
         let began_at = activity.stops.iter().find(is_of_group).map_or(stop.at, |first| first.at);
+        // The notification before that stop also queues behind those that follow the starts of the clone.
+        let is_queued = |(at, started): &&(Timestamp, Instance)| {
+            unit.clone.is_some_and(|clone| clone.notify)
+                && unit.members.iter().any(|member| member.name == started.name)
+                && (*at..=*at + NOTIFICATION_TIME * design.nodes as u32).contains(&began_at)
+        };
+        let began_at = activity.completed_starts.iter().find(is_queued).map_or(began_at, |(at, _)| *at);
         let delay = self.decision_delay(&stop.instance);
         // Without stickiness, the number of resources on each node also decides.
         let connected = design.connected_resources(vec![&unit.name]);

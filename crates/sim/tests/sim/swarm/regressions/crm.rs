@@ -1,7 +1,7 @@
 //! The crm seeds that once exposed a bug, each with a description of that bug.
 
 use hearth_sim::crm::{CrmPlan, PlanEvent, draw_plan, play_plan};
-use hearth_sim::{Act, FeatureAct};
+use hearth_sim::{Act, FeatureAct, Rng};
 
 fn assert_seeds_pass(seeds: &[(u64, &str)], adjust: impl Fn(CrmPlan) -> CrmPlan) {
     let fails = |seed| play_plan(&adjust(draw_plan(seed, None)), None).has_failed();
@@ -41,6 +41,34 @@ fn no_fixed_seed_fails_again_without_features() {
     assert_seeds_pass(WITHOUT_FEATURES, without_features);
 }
 
+/// The configurations that have exposed one bug are the likeliest to expose another.
+#[test]
+fn no_fixed_variant_of_a_seed_fails_again() {
+    for (variant, seed, bug) in VARIANTS {
+        assert_seeds_pass(&[(*seed, bug)], |plan| vary(plan, *variant));
+    }
+}
+
+/// Returns a plan with the same events, but with other timings, options and constraints.
+fn vary(mut plan: CrmPlan, variant: u64) -> CrmPlan {
+    plan.seed += variant << 48;
+    let mut rng = Rng::new(plan.seed, "variant");
+    plan.uses_load ^= rng.chance(200);
+    plan.driver_monitors ^= rng.chance(300);
+    plan.uses_overrides ^= rng.chance(200);
+    plan.keeps_promotion_scores ^= rng.chance(300);
+    if rng.chance(400) {
+        plan.design.stickiness = *rng.pick(&[0, 1, 100, 10_000]);
+    }
+    for clone in plan.design.units.iter_mut().filter_map(|unit| unit.clone.as_mut()) {
+        clone.notify ^= rng.chance(200);
+        clone.interleave ^= rng.chance(200);
+        clone.ordered ^= rng.chance(50);
+    }
+    plan.design.constraints.retain(|_| !rng.chance(80));
+    plan
+}
+
 fn without_features(mut plan: CrmPlan) -> CrmPlan {
     plan.episodes.retain(|episode| match &episode.event {
         PlanEvent::Act(Act::Feature(_, FeatureAct::Move(group, _))) => plan.design.unit(group).is_some(),
@@ -49,7 +77,15 @@ fn without_features(mut plan: CrmPlan) -> CrmPlan {
     CrmPlan { features: None, ..plan }
 }
 
+const VARIANTS: &[(u64, u64, &str)] = &[
+    (2, 6_800_000_343, "a deadlock, because a cycle passes through the withdrawal of a role whose demotion has ended"),
+    (3, 4_500_019_584, "the checker does not know that a stop queues behind the notifications of starts"),
+    (7, 4_800_000_369, "a resource follows a planned promotion while better instances are starting, and then returns"),
+];
+
 const AS_DRAWN: &[(u64, &str)] = &[
+    (8_400_049_623, "a resource stops when its primary becomes unmanaged on a node that another dependent cannot use"),
+    (8_400_043_677, "a deadlock, because the withdrawal of an instance waits for a dependent's stop that has ended"),
     (
         7_000_007_437,
         "an instance is promoted while the node with the better one is still probing, and is demoted again",
