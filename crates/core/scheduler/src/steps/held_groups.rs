@@ -102,7 +102,7 @@ impl Planner<'_> {
     /// Returns a probing node that the group must wait for. That node may report a failure that an operator must clear and
     /// that is missing from the cluster state. If the group is a promoted role, the node's instance may get the best score.
     /// Returns `None` while any node is lost, because waiting could then delay a failover.
-    pub(super) fn awaited_joining_node(&self, group: &GroupSpec) -> Option<NodeName> {
+    pub(crate) fn awaited_joining_node(&self, group: &GroupSpec) -> Option<NodeName> {
         let policy = &self.view.model.failure_policy;
         let can_hold = !policy.is_empty()
             && group.resources.iter().any(|member| policy.blocking_responses(&member.id).next().is_some());

@@ -1,4 +1,5 @@
-//! Keeps resources where they are while promotion scores are missing only because their instances are starting.
+//! Keeps resources where they are while promotion scores are missing only because their instances are starting, or their
+//! nodes are joining.
 //!
 //! A placement from such scores would be revised a moment later, after it has stopped healthy services. No failover is delayed,
 //! because a promotion waits for the same instances anyway.
@@ -29,8 +30,10 @@ impl PlacementContext<'_> {
         earlier: Option<&PlacementTransition>,
     ) -> Option<(Targets, Option<PlacementTransition>)> {
         let (units, displaced) = (&self.model.units, self.displaced_groups(scored));
-        let is_incomplete =
-            |unit: &usize| !displaced.is_empty() && self.unstarted_members(&units[*unit], scored).next().is_some();
+        let is_incomplete = |unit: &usize| {
+            let has_unstarted = || self.unstarted_members(&units[*unit], scored).next().is_some();
+            !displaced.is_empty() && (has_unstarted() || self.awaits_probe(&units[*unit], scored))
+        };
         let mut undecided: Vec<usize> = (0..units.len()).filter(is_incomplete).collect();
 
         // A move in progress may be the reason why the instances are restarting. If it were cancelled, it would begin again as
@@ -67,8 +70,11 @@ impl PlacementContext<'_> {
 
             let targets = Arc::new(targets);
             let actions = Planner::with_targets(self.cluster_state, self.view, &targets).new_action_graph();
-            let awaited = |unit: &usize| Some((*unit, self.starting_instance(&units[*unit], &targets, &actions)?));
-            let awaited: Vec<(usize, GroupId)> = undecided.iter().filter_map(awaited).collect();
+            let awaited = |unit: &usize| {
+                let instance = self.starting_instance(&units[*unit], &targets, &actions);
+                (instance.is_some() || self.awaits_probe(&units[*unit], scored)).then_some((*unit, instance))
+            };
+            let awaited: Vec<(usize, Option<GroupId>)> = undecided.iter().filter_map(awaited).collect();
             if awaited.len() < undecided.len() {
                 undecided = awaited.into_iter().map(|(unit, _)| unit).collect();
                 continue;
@@ -77,7 +83,7 @@ impl PlacementContext<'_> {
             let mut targets = Arc::unwrap_or_clone(targets);
             for (unit, instance) in awaited.into_iter().filter(|_| keeps_promotions) {
                 for role in self.promoted_roles(&units[unit]) {
-                    targets.entry(role).and_modify(|target| target.awaited_instance = Some(instance.clone()));
+                    targets.entry(role).and_modify(|target| target.awaited_instance.clone_from(&instance));
                 }
             }
             return Some((targets, transition));
@@ -155,6 +161,16 @@ impl PlacementContext<'_> {
             Some((state.model.group(&id).filter(|_| self.is_instance_starting(unit, node))?, node))
         });
         instances.flat_map(|(group, node)| group.resources.iter().map(move |member| (&group.id, &member.id, node)))
+    }
+
+    /// Returns true if a promotion in `targets` must wait for a joining node, whose instance may get the best score.
+    fn awaits_probe(&self, unit: &PlacementUnit, targets: &Targets) -> bool {
+        let state = self.cluster_state;
+        let is_pending = |role: &&GroupId| {
+            !state.assignments.contains_key(*role) && targets.get(*role).is_some_and(|target| target.node.is_some())
+        };
+        let role = self.promoted_roles(unit).iter().find(is_pending).and_then(|role| state.model.group(role));
+        role.is_some_and(|role| Planner::new(state, self.view).awaited_joining_node(role).is_some())
     }
 
     /// Returns an instance of a promotable clone whose start will happen.
