@@ -266,7 +266,10 @@ impl JournalChecker {
             let was_stopped = activity.stops.iter().any(|earlier| earlier.instance == *other && earlier.at <= stop.at);
             let is_meanwhile = *at + delay >= began_at && (at <= restarted_at || was_stopped);
             let has_influence = design.stickiness == 0 || connected.contains(&other_unit.name.as_str());
-            (is_meanwhile && has_influence && other_unit != unit).then_some(&other_unit.name)
+            let is_destination = stop.instance.role == Role::Promoted
+                && activity.failed_starts.contains(&(*at, other.clone()))
+                && other.node != stop.instance.node;
+            (is_meanwhile && has_influence && (other_unit != unit || is_destination)).then_some(&other_unit.name)
         };
         let is_followed = |clone: &String| {
             let options = design.unit(clone).and_then(|unit| unit.clone);

@@ -78,6 +78,8 @@ fn without_features(mut plan: CrmPlan) -> CrmPlan {
 }
 
 const VARIANTS: &[(u64, u64, &str)] = &[
+    (28, 8_000_006_263, "a group makes room for a promotion that is waiting for the probes of a better node"),
+    (16, 7_300_002_110, "the checker does not know that a failed start on the destination cancels a primary's move"),
     (2, 6_800_000_343, "a deadlock, because a cycle passes through the withdrawal of a role whose demotion has ended"),
     (3, 4_500_019_584, "the checker does not know that a stop queues behind the notifications of starts"),
     (7, 4_800_000_369, "a resource follows a planned promotion while better instances are starting, and then returns"),
