@@ -216,6 +216,9 @@ impl LossOutcome<'_> {
                     return Some(risk);
                 }
             }
+            Some(DestinationBlocker::Obstacle(node, text)) if is_whole && *members > 0 => {
+                return Some(Risk::LastResort { node: node.clone(), text: render_condition(text).into() });
+            }
             None if is_whole => {
                 return node
                     .as_ref()

@@ -39,6 +39,8 @@ pub enum Risk {
     NoDiskLock { node: NodeName },
     /// A node has an obstacle. The text is phrased to follow the node's name.
     StandbyObstacle { node: NodeName, text: String },
+    /// A node has an obstacle, but would get the group because no other node is left.
+    LastResort { node: NodeName, text: String },
     /// A readiness test is failing on a node.
     Unready { node: NodeName, reason: String },
     /// The last start of a resource on a node has failed. The failure has expired, so the node would try again.
@@ -71,7 +73,11 @@ impl Risk {
     pub fn is_uncertain(&self) -> bool {
         matches!(
             self,
-            Risk::AgentElects | Risk::FewerPings { .. } | Risk::Unready { .. } | Risk::LastStartFailed { .. }
+            Risk::AgentElects
+                | Risk::FewerPings { .. }
+                | Risk::LastResort { .. }
+                | Risk::Unready { .. }
+                | Risk::LastStartFailed { .. }
         )
     }
 
@@ -95,7 +101,7 @@ impl Risk {
                 format!("{node} reaches only {reached} of {total} ping nodes")
             }
             Risk::NoDiskLock { node } => format!("{node} cannot use the tiebreaker disk"),
-            Risk::StandbyObstacle { node, text } => format!("{node} {text}"),
+            Risk::StandbyObstacle { node, text } | Risk::LastResort { node, text } => format!("{node} {text}"),
             Risk::Unready { node, reason } => format!("{node} is not ready ({reason})"),
             Risk::LastStartFailed { node, resource, reason } => {
                 let reason = if reason.is_empty() { String::new() } else { format!(" ({reason})") };
@@ -132,7 +138,9 @@ impl Risk {
                 format!("Check the network of {node} and the `ping` lines of ha.cf.")
             }
             Risk::NoDiskLock { node } => format!("`hearth status` on {node} shows the error."),
-            Risk::StandbyObstacle { node, .. } => return standby_remedy(state, group, node),
+            Risk::StandbyObstacle { node, .. } | Risk::LastResort { node, .. } => {
+                return standby_remedy(state, group, node);
+            }
             Risk::Unready { .. } => "Fix the cause; `hearth drill --dry-run` repeats the tests.".into(),
             Risk::LastStartFailed { resource, .. } => format!("Fix the cause, then run `hearth clear {resource}`."),
             Risk::Unscored { node } => format!("Check the replication to {node}."),

@@ -107,3 +107,25 @@ fn the_protection_line_names_a_certain_risk_before_an_uncertain_one() {
     let protection = cluster.status(A).protection;
     assert!(protection.contains("10.0.0.51 would not survive"), "{protection}");
 }
+
+/// Harm: the status denies a failover that will happen, because the last node gets a group whatever has failed there.
+#[test]
+fn a_failover_to_a_node_with_repeated_failures_is_uncertain() {
+    let mut cluster = start_pair(|layout| {
+        let web = hearth_types::ResourceSpec { monitor: Some(ms(200)), ..hearth_sim::layout::script("web") };
+        layout.variants[0][0].resources.push(web);
+        layout.stonith = true;
+    });
+    for _ in 0..3 {
+        cluster.wait_for(ms(10_000), "web runs on a", |cluster| cluster.is_running(A, "web"));
+        cluster.run(ms(500));
+        cluster.act(&Act::ResourceDies { node: A, resource: "web".into() });
+    }
+    cluster.wait_for(ms(10_000), "the move", |cluster| cluster.is_running(B, "web"));
+    cluster.run(ms(500));
+    let summary = cluster.status(A).summary;
+    assert!(summary.contains("might not survive the loss of b: a reported 3 failures of web"), "{summary}");
+
+    cluster.act(&Act::PowerOff(B));
+    cluster.wait_for(ms(20_000), "the failover", |cluster| cluster.is_running(A, "web"));
+}
