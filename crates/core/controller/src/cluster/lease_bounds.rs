@@ -218,15 +218,24 @@ impl Cluster {
         }
     }
 
-    /// Returns a status note for each peer whose heartbeats report another deadtime than the local one.
+    /// Returns a status note for each peer whose failover could take longer than the local deadtime.
     pub(crate) fn deadtime_notes(&self) -> impl Iterator<Item = String> {
-        let local_deadtime = self.config.cluster.timing.deadtime;
+        let local = self.config.cluster.timing.deadtime;
         self.members.peers().filter(|(_, peer)| peer.is_alive()).filter_map(move |(name, _)| {
-            let peer_deadtime = from_millis(self.reported_deadtime_ms(name).filter(|peer_deadtime| *peer_deadtime != deadtime_millis(local_deadtime))?);
-            Some(format!(
-                "{name} has deadtime {peer_deadtime:?}, and this node has {local_deadtime:?}. A failover can take as long as the longer \
-                 one requires. Set the same deadtime on all nodes."
-            ))
+            let (reported_ms, longest) = (self.reported_deadtime_ms(name)?, self.longest_deadtime(name));
+            if reported_ms != deadtime_millis(local) {
+                return Some(format!(
+                    "{name} has deadtime {:?}, and this node has {local:?}. A failover can take as long as the longer one \
+                     requires. Set the same deadtime on all nodes.",
+                    from_millis(reported_ms)
+                ));
+            }
+            (longest > local).then(|| {
+                format!(
+                    "A failover from {name} would still wait for the former deadtime of {longest:?}. The shorter one takes \
+                     effect after the nodes have been in contact for a little longer than that."
+                )
+            })
         })
     }
 

@@ -158,3 +158,22 @@ fn the_status_reports_different_deadtimes() {
     let notes = cluster.status(B).notes;
     assert!(notes.iter().any(|note| note.starts_with("a has deadtime 5s, and this node has 500ms.")), "{notes:?}");
 }
+
+/// Harm: a node leaves just after the deadtime was shortened, and nothing shows that the next failover will be slow.
+#[test]
+fn the_status_reports_a_former_deadtime_for_as_long_as_it_applies() {
+    let mut cluster = cluster(2, &[A, B], |_| {});
+    let has_note = |cluster: &TestCluster| {
+        cluster.status(A).notes.iter().any(|note| note.contains("still wait for the former deadtime of 5s"))
+    };
+    [A, B].into_iter().for_each(|node| cluster.act(&Act::Deadtime(node, ms(500))));
+    cluster.run(ms(1000));
+    cluster.act(&Act::Stop(B));
+    cluster.run(ms(20_000));
+    cluster.act(&Act::Start(B));
+    cluster.run(ms(3000));
+    assert!(has_note(&cluster), "{}", cluster.report());
+
+    cluster.run(ms(5000));
+    assert!(!has_note(&cluster), "{}", cluster.report());
+}
