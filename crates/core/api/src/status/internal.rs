@@ -16,8 +16,9 @@ pub struct InternalStatus {
     pub incidents: BTreeMap<String, Incident>,
     /// The ids of the groups that got their node after this node had joined.
     pub assigned_since_join: BTreeSet<String>,
-    /// True while the cluster state shows the membership of an earlier daemon on this node, and may therefore be outdated.
-    pub awaits_admission: bool,
+    /// True while the cluster state may be outdated: it shows the membership of an earlier daemon on this node, or the node has no
+    /// link.
+    pub is_outdated: bool,
     /// True if this node has left the cluster cleanly, and has not joined again.
     pub has_left: bool,
     /// True while the merge of a diverged epoch may still restore groups that are missing from this status.

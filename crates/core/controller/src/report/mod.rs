@@ -140,7 +140,8 @@ impl ReportContext<'_> {
         let interrupted = status.groups.iter().filter(|group| group.is_down()).filter(has_fault);
         status.interrupted_by_fault = interrupted.map(|group| group.id.clone()).collect();
         status.internal = InternalStatus {
-            awaits_admission: member.is_some_and(|node| node.incarnation != self.cluster.incarnation()),
+            is_outdated: member.is_some_and(|node| node.incarnation != self.cluster.incarnation())
+                || self.lease.is_isolated(),
             has_left: member.is_some_and(|node| node.member == hearth_cib::MemberState::Left),
             service: service_sentence,
             details,

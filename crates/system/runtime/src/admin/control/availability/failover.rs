@@ -5,14 +5,16 @@ use hearth_api::{FailoverView, GroupView, Health, RunState, Status};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-/// Failovers with the same cause that ended within this many milliseconds are reported as one.
-const SAME_INCIDENT_MS: u64 = 600_000;
+/// The most milliseconds by which a time from another node's clock is expected to lie in the future.
+const CLOCK_TOLERANCE_MS: u64 = 600_000;
 
 /// The latest failover of one group.
 struct Failover<'a> {
     group: &'a GroupView,
     nodes: &'a FailoverView,
     cause: &'a str,
+    /// The time at which the outage began, in milliseconds since 1970.
+    from_ms: u64,
     /// The time at which the group was running again, in milliseconds since 1970.
     at_ms: u64,
     /// True if the group has not been interrupted since.
@@ -25,7 +27,14 @@ impl<'a> Failover<'a> {
         let observed = outages.iter().rev().take_while(|outage| outage.cause != UNOBSERVED_CAUSE);
         observed.enumerate().find_map(|(index, outage)| {
             let (nodes, at_ms) = (outage.failover.as_ref()?, outage.to_ms?);
-            Some(Failover { group, nodes, cause: &outage.cause, at_ms, is_last_outage: index == 0 })
+            Some(Failover {
+                group,
+                nodes,
+                cause: &outage.cause,
+                from_ms: outage.from_ms,
+                at_ms,
+                is_last_outage: index == 0,
+            })
         })
     }
 
@@ -58,10 +67,10 @@ impl Availability {
         // A failover that is dated in the future happened before the clock was set back.
         let latest = failovers
             .iter()
-            .max_by_key(|failover| (failover.at_ms < status.wall_ms + SAME_INCIDENT_MS, failover.at_ms))
+            .max_by_key(|failover| (failover.at_ms < status.wall_ms + CLOCK_TOLERANCE_MS, failover.at_ms))
             .filter(|failover| failover.is_worth_reporting(status))?;
         let is_same_incident = |failover: &&Failover<'_>| {
-            failover.cause == latest.cause && latest.at_ms.abs_diff(failover.at_ms) < SAME_INCIDENT_MS
+            failover.cause == latest.cause && (latest.from_ms..=latest.at_ms).contains(&failover.at_ms)
         };
         let incident: Vec<&Failover<'_>> = failovers.iter().filter(is_same_incident).collect();
 

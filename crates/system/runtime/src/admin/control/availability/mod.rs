@@ -163,9 +163,9 @@ fn has_unreachable_group(status: &Status) -> bool {
     !starting.is_empty()
 }
 
-/// Returns true if the local node is a member. Otherwise it knows nothing about the other nodes.
+/// Returns true if the local node is a member that has a link. Otherwise it knows nothing about the other nodes.
 fn is_member(status: &Status) -> bool {
-    status.nodes.iter().any(|node| node.local && node.online) && !status.internal.awaits_admission
+    status.nodes.iter().any(|node| node.local && node.online) && !status.internal.is_outdated
 }
 
 /// The availability history of one group, from the time when it first ran.
@@ -181,7 +181,7 @@ struct GroupHistory {
     /// The location at which this daemon last saw the group.
     #[serde(skip)]
     last_location: Option<Location>,
-    /// The members that the group had when this daemon last saw it running.
+    /// The enabled members that the group had when this daemon last saw it running.
     #[serde(skip)]
     last_members: Vec<String>,
     /// True if there was an outage that offline nodes have not been informed of.
@@ -233,12 +233,11 @@ fn probing_groups(status: &Status) -> BTreeSet<&str> {
 }
 
 impl GroupHistory {
-    fn new(since_ms: u64, location: Location, group: &GroupView) -> GroupHistory {
-        let (last_location, last_members) = (Some(location), group.resources.clone());
-        GroupHistory { since_ms, last_location, last_members, ..GroupHistory::default() }
+    fn new(since_ms: u64, location: Location, last_members: Vec<String>) -> GroupHistory {
+        GroupHistory { since_ms, last_location: Some(location), last_members, ..GroupHistory::default() }
     }
 
-    /// Returns true if a group is starting only because it has new members.
+    /// Returns true if a group is starting only because members were added or enabled.
     fn is_only_growing(&self, group: &GroupView, status: &Status) -> bool {
         let is_here = matches!(&self.last_location, Some(Location::Node(node)) if group.node.as_ref() == Some(node));
         let keeps_old_members = || {
@@ -360,6 +359,9 @@ impl Availability {
         };
         let (probing, previous_index) = (probing_groups(status), std::mem::replace(&mut self.applied, status.applied));
         let is_new = |incident: &&Incident| incident.ended_at.is_none_or(|index| index > previous_index);
+        let disabled: BTreeSet<&String> = status.resources.iter().filter(|it| it.disabled).map(|it| &it.id).collect();
+        let enabled_members =
+            |group: &GroupView| Vec::from_iter(group.resources.iter().filter(|id| !disabled.contains(id)).cloned());
 
         for group in &status.groups {
             if group.health == Some(GroupHealth::Spare) {
@@ -369,13 +371,13 @@ impl Availability {
             let Some(location) = Location::of_group(group, &probing) else { continue };
             let Some(history) = self.groups.get_mut(&group.id) else {
                 if location != Location::Nowhere {
-                    self.groups.insert(group.id.clone(), GroupHistory::new(now_ms, location, group));
+                    self.groups.insert(group.id.clone(), GroupHistory::new(now_ms, location, enabled_members(group)));
                     changed = true;
                 }
                 continue;
             };
             if location != Location::Nowhere {
-                history.last_members.clone_from(&group.resources);
+                history.last_members = enabled_members(group);
             } else if history.is_only_growing(group, status) {
                 continue;
             }
@@ -433,18 +435,16 @@ impl Availability {
             (self.unobserved_period, self.all_online_since_ms) = (Some((last_seen_ms, now_ms)), None);
         }
         self.all_online_since_ms = self.all_online_since_ms.or(Some(now_ms)).filter(|_| !is_any_node_offline);
-        // Keep merging the peers' outage reports for a while after all nodes are online. The node that observed the
-        // missed period may join much later, and its report arrives shortly after that.
-        let report_window_ms = 2 * SAVE_INTERVAL.as_millis() as u64;
-        if let Some(unobserved) = self
-            .unobserved_period
-            .filter(|_| self.all_online_since_ms.is_none_or(|at| now_ms.saturating_sub(at) < report_window_ms))
-        {
-            changed |= self.merge_reports(status, unobserved);
-        }
-
         self.seen_ms = now_ms;
-        changed
+        self.merge_recent_reports(status) || changed
+    }
+
+    /// Merges the peers' outage reports until a while after all nodes are online. The node that observed the missed period may
+    /// join much later, and its report arrives shortly after that. Returns true if the history has changed.
+    fn merge_recent_reports(&mut self, status: &Status) -> bool {
+        let window_ms = 2 * SAVE_INTERVAL.as_millis() as u64;
+        let is_recent = self.all_online_since_ms.is_none_or(|at| status.wall_ms.saturating_sub(at) < window_ms);
+        self.unobserved_period.is_some_and(|unobserved| is_recent && self.merge_reports(status, unobserved))
     }
 
     /// Returns the availability figures of all groups.

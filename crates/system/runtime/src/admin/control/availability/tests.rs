@@ -422,3 +422,40 @@ fn a_new_member_causes_an_outage_only_if_an_old_one_restarts() {
         assert_eq!(availability.views(START_MS + 3 * HOUR_MS)[0].outages.len(), outages, "{new} {old_member}");
     }
 }
+
+#[test]
+fn starting_a_disabled_member_is_no_outage() {
+    let status = |hour, state, nginx| {
+        let mut status = status_at(hour, state, "web2");
+        status.groups[0].resources = vec!["disk".into(), "nginx".into()];
+        let member = |(id, state)| {
+            let member =
+                serde_json::json!({ "id": id, "agent": "", "state": state, "group": "web", "may_be_active": [] });
+            hearth_api::ResourceView { disabled: state == "stopped", ..serde_json::from_value(member).unwrap() }
+        };
+        status.resources = [("disk", "started"), ("nginx", nginx)].map(member).into();
+        status
+    };
+    let mut availability = Availability::default();
+    for status in [status(0, "started", "stopped"), status(1, "starting", "starting"), status(2, "started", "started")]
+    {
+        availability.observe(&status);
+    }
+    assert_eq!(availability.views(START_MS + 3 * HOUR_MS)[0].outages, []);
+}
+
+/// Harm: a group that has long been running on the survivor is counted among those that have just failed over.
+#[test]
+fn only_overlapping_failovers_are_reported_as_one() {
+    let status = |seconds: u64, web, cache: &str| {
+        let mut status = Status { wall_ms: START_MS + seconds * 1000, ..status_at(0, "started", web) };
+        status.groups.push(GroupView { id: "cache".into(), node: Some(cache.into()), ..status.groups[0].clone() });
+        status.internal.incidents.insert("cache".into(), status.internal.incidents["web"].clone());
+        status
+    };
+    for (second, subject) in [(110, "2 groups failed over"), (300, "web failed over")] {
+        let statuses = [status(0, "web1", "web1"), status(100, "web1", "web2"), status(second, "web2", "web2")];
+        let sentence = cause_and_failover(&statuses).1.unwrap();
+        assert!(sentence.starts_with(subject), "{sentence}");
+    }
+}
