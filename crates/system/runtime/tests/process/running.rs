@@ -176,6 +176,10 @@ pub fn reload_of_log_env_and_priority() {
             (heartbeat_scheduling_policy(&node) == expected_policy).then_some(())
         });
     }
+
+    // Stopping the service removes its control group.
+    node.signal(Signal::SIGTERM);
+    assert!(node.wait_for_exit().success());
 }
 
 /// Reloads, asserts that the reload is accepted, and returns the reply text.
