@@ -141,7 +141,8 @@ impl ReportContext<'_> {
         status.interrupted_by_fault = interrupted.map(|group| group.id.clone()).collect();
         status.internal = InternalStatus {
             is_outdated: member.is_some_and(|node| node.incarnation != self.cluster.incarnation())
-                || self.lease.is_isolated(),
+                || self.lease.is_isolated()
+                || self.lease.is_suspended(),
             has_left: member.is_some_and(|node| node.member == hearth_cib::MemberState::Left),
             service: service_sentence,
             details,

@@ -194,3 +194,20 @@ fn a_stored_checkpoint_keeps_the_confirmation_of_an_isolated_node() {
         assert!(state.contains(field), "{field} is missing");
     }
 }
+
+/// Harm: a node that was unplugged records an outage of a group that its peer has served throughout.
+#[test]
+fn an_unplugged_node_knows_that_its_view_of_the_peer_is_outdated() {
+    let groups = vec![group(&["a"], vec![address(IP)])];
+    let mut cluster = TestCluster::with_layout(2, groups, |_| {}).start_serving();
+    cluster.pull_cables(B);
+    for step in 0..3000 {
+        if step == 2000 {
+            cluster.plug_cables(B);
+        }
+        let status = cluster.status(B);
+        assert!(status.internal.is_outdated || status.groups[0].state == "started", "{}", cluster.report());
+        cluster.run(ms(1));
+    }
+    assert!(!cluster.status(B).internal.is_outdated, "{}", cluster.report());
+}

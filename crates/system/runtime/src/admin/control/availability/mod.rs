@@ -163,7 +163,7 @@ fn has_unreachable_group(status: &Status) -> bool {
     !starting.is_empty()
 }
 
-/// Returns true if the local node is a member that has a link. Otherwise it knows nothing about the other nodes.
+/// Returns true if the local node is a member with a current cluster state. Otherwise it knows nothing about the other nodes.
 fn is_member(status: &Status) -> bool {
     status.nodes.iter().any(|node| node.local && node.online) && !status.internal.is_outdated
 }
