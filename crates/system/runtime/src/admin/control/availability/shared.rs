@@ -65,17 +65,17 @@ impl Availability {
             let from_ms = from_ms.max(history.since_ms);
             let is_missed = |outage: &Outage| outage.from_ms < to_ms && outage.to_ms.is_some_and(|end| end > from_ms);
 
-            // Keep an outage that this node observed until its end, even if the missed outage begins at the same
-            // moment.
-            let last_end = history.outages.iter().filter_map(|local| local.to_ms).filter(|end| *end <= from_ms).max();
-            let earliest = last_end.map_or(0, |end| end.saturating_add(1));
-
             for outage in reported.iter().filter(|outage| is_missed(outage)) {
                 // The reporting node may have been off for longer than this one, which saw the group running until
                 // `from_ms`. Move the start of such an outage to that time.
                 let tolerance_ms = if outage.cause == UNOBSERVED_CAUSE { 0 } else { START_TOLERANCE_MS };
                 let is_too_early = outage.from_ms.saturating_add(tolerance_ms) < from_ms;
                 let start = if is_too_early { from_ms } else { outage.from_ms };
+
+                // Keep an earlier outage that this node observed until its end, even if the missed one begins at the same moment.
+                let earlier = history.outages.iter().filter(|local| local.from_ms < start);
+                let last_end = earlier.filter_map(|local| local.to_ms).filter(|end| *end <= from_ms).max();
+                let earliest = last_end.map_or(0, |end| end.saturating_add(1));
                 let is_new = history.merge_outage(Outage { from_ms: start.max(earliest), ..outage.clone() });
                 history.has_correction |= is_new && is_too_early;
                 has_changed |= is_new;
@@ -164,6 +164,13 @@ mod tests {
         let outage = |from_ms, to_ms| Outage { from_ms, to_ms: Some(to_ms), cause: "a cause".into(), failover: None };
         let merged = merge_report(vec![outage(900, 1000)], outage(1000, 5000), 1000);
         assert_eq!(merged, [outage(900, 1000), outage(1001, 5000)]);
+    }
+
+    /// Harm: an unplugged node, which notices the outage only when its lease ends, shows it as shorter than it was.
+    #[test]
+    fn missed_outage_replaces_the_part_that_this_node_has_observed() {
+        let outage = |from_ms, to_ms| Outage { from_ms, to_ms: Some(to_ms), cause: "a cause".into(), failover: None };
+        assert_eq!(merge_report(vec![outage(5000, 5000)], outage(3400, 5700), 5000), [outage(3400, 5700)]);
     }
 
     /// Harm: the seconds in which this node outlived its peer count as an outage.
