@@ -16,8 +16,8 @@ pub struct InternalStatus {
     pub incidents: BTreeMap<String, Incident>,
     /// The ids of the groups that got their node after this node had joined.
     pub assigned_since_join: BTreeSet<String>,
-    /// True while the cluster state may be outdated: it shows the membership of an earlier daemon on this node, or the node has no
-    /// link, or it is waiting for its peers after the return of a link or after a pause.
+    /// True while the cluster state may be outdated. That is the case if it shows the membership of an earlier daemon on this
+    /// node, if the node has no link, or if the node is waiting for its peers after a pause or the return of a link.
     pub is_outdated: bool,
     /// True if this node has left the cluster cleanly, and has not joined again.
     pub has_left: bool,

@@ -218,7 +218,7 @@ impl Cluster {
         }
     }
 
-    /// Returns a status note for each peer whose failover could take longer than the local deadtime.
+    /// Returns a status note for each peer that has another deadtime, or for which a former, longer one still applies.
     pub(crate) fn deadtime_notes(&self) -> impl Iterator<Item = String> {
         let local = self.config.cluster.timing.deadtime;
         self.members.peers().filter(|(_, peer)| peer.is_alive()).filter_map(move |(name, _)| {

@@ -203,7 +203,7 @@ impl Planner<'_> {
     }
 }
 
-/// Returns why no other node can have a group, if it is not managed, or if an obstacle keeps it on its `owner`.
+/// Returns why a group cannot move, if an obstacle keeps it on its `owner` or Hearth is not managing it.
 pub(super) fn hold_reason(owner: Option<&Candidate>, management: Management) -> Option<String> {
     let obstacle = owner.and_then(|owner| Some((&owner.node, owner.obstacle.as_ref()?)));
     let cause = match (obstacle.filter(|(_, obstacle)| obstacle.eviction.is_none()), management) {

@@ -41,7 +41,7 @@ pub(crate) struct PlacementContext<'a> {
     /// state is being examined.
     pub(super) positions: Vec<Occupancy>,
     pub(super) assumptions: PlacementAssumptions,
-    /// The clones that lack some of their promotion scores, because their instances are starting.
+    /// The clones that lack some of their promotion scores, because instances are starting or nodes are joining.
     pub(super) undecided_clones: &'a [usize],
     /// True if those clones keep their present promotions.
     pub(super) keeps_promotions: bool,
