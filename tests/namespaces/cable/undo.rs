@@ -155,3 +155,17 @@ fn the_first_node_of_a_pair_accepts_commands() {
     testbed.cluster.start("b").unwrap();
     testbed.wait_until_settled("a");
 }
+
+/// Harm: a mistyped key is refused and forgotten, and the node cannot rejoin after its next reboot.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_wrong_key_on_disk_degrades_the_health() {
+    let testbed = Testbed::start_with_address("");
+    let original = read_config(&testbed, "b", "authkeys");
+    edit_config(&testbed, "b", "authkeys", |text| text.trim_end().to_owned() + "x\n");
+    testbed.wait_for_status("a", "the key on b is reported", |status| {
+        status.health == "degraded" && status.summary.contains("authkeys on b lacks the key that is in use")
+    });
+    edit_config(&testbed, "b", "authkeys", |_| original.clone());
+    testbed.wait_for_status("a", "the warning ends", |status| status.health == "ok");
+}

@@ -6,6 +6,7 @@
 use super::files::{self, LocalEnvironment};
 use super::setup::Directories;
 use crate::admin::versions::edit::{config_files, with_files};
+use crate::heartbeat::signers::removed_keys;
 use crate::persistence::vault;
 use hearth_api::ConfigFiles;
 use hearth_config::{Level, Sources};
@@ -40,6 +41,8 @@ pub(crate) enum UnusableFiles {
     Fallback,
     /// The daemon would not start.
     Fatal,
+    /// The daemon would start without the key that it is signing with now, and would refuse its peers.
+    MissingKey,
 }
 
 /// Examines the files on disk whenever they have changed.
@@ -47,7 +50,7 @@ pub(crate) enum UnusableFiles {
 pub(crate) struct FileExaminer(Option<(Sources, Option<UnusableFiles>)>);
 
 impl FileExaminer {
-    /// Returns `None` if the daemon could start with the files on disk. Blocks.
+    /// Returns `None` if the daemon could rejoin the cluster with the files on disk. Blocks.
     pub(crate) fn examine(&mut self, dirs: &Directories, running: &Sources) -> Option<UnusableFiles> {
         let Ok(on_disk) = files::read_sources(&dirs.config) else { return Some(UnusableFiles::Fatal) };
         let on_disk = Sources { nodeinfo: running.nodeinfo.clone(), ..on_disk };
@@ -55,17 +58,20 @@ impl FileExaminer {
             return None;
         }
 
-        let is_usable = |sources: &Sources| {
+        let load = |sources: &Sources| {
             let parsed = hearth_config::parse(sources, &LocalEnvironment::new(&dirs.config));
-            parsed.diagnostics.iter().all(|diagnostic| diagnostic.level < Level::Error)
+            parsed.config.filter(|_| parsed.diagnostics.iter().all(|diagnostic| diagnostic.level < Level::Error))
         };
         self.0.take_if(|(examined, _)| *examined != on_disk);
-        let examine = || match () {
-            () if is_usable(&on_disk) => None,
-            () if with_saved_files(dirs, &on_disk).is_some_and(|saved| is_usable(&saved)) => {
-                Some(UnusableFiles::Fallback)
-            }
-            () => Some(UnusableFiles::Fatal),
+        let examine = || {
+            let edited = load(&on_disk);
+            let effect = edited.is_none().then_some(UnusableFiles::Fallback);
+            let Some(next) = edited.or_else(|| load(&with_saved_files(dirs, &on_disk)?)) else {
+                return Some(UnusableFiles::Fatal);
+            };
+            let current = Some(running).filter(|running| running.authkeys != on_disk.authkeys).and_then(load);
+            let lacks_key = current.is_some_and(|it| removed_keys(&it.keys, &next.keys).contains(&it.keys.signing));
+            lacks_key.then_some(UnusableFiles::MissingKey).or(effect)
         };
         self.0.get_or_insert_with(|| (on_disk.clone(), examine())).1
     }

@@ -30,9 +30,9 @@ impl PeerKeys {
         let affected = self.0.iter().filter(|(_, (key, at))| removed.contains(key) && now.since(*at) < deadtime);
         let describe = |(peer, (key, _)): (&NodeName, &(u8, Timestamp))| {
             format!(
-                "{peer} still signs with key {key}, which the new authkeys lacks, so its packets would be refused and \
-                 it would be declared dead; set `auth` to a key that all nodes have, reload {peer}, then remove key \
-                 {key}"
+                "{peer} still signs with key {key}, which the new authkeys removes or changes, so its packets would be \
+                 refused and it would be declared dead; undo the edit and use `hearth key rotate`, or make {peer} sign \
+                 with another key that all nodes have before you remove key {key}"
             )
         };
         affected.map(describe).collect()

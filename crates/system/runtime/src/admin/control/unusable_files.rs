@@ -12,6 +12,7 @@ fn attribute_value(effect: UnusableFiles) -> &'static str {
     match effect {
         UnusableFiles::Fallback => "fallback",
         UnusableFiles::Fatal => "fatal",
+        UnusableFiles::MissingKey => "missing-key",
     }
 }
 
@@ -33,16 +34,26 @@ impl ControlClients {
     }
 }
 
-/// Adds a note for each node whose files have errors. The health is degraded only if that node could not boot.
+/// Returns the warning about the files of `node`, and whether they would keep it out of the cluster after a restart.
+fn describe_files(node: &str, value: &str) -> (String, bool) {
+    let errors = |effect| {
+        format!("The configuration files on {node} have errors, so hearthd {effect}. Run `hearth check` there.")
+    };
+    if value == attribute_value(UnusableFiles::MissingKey) {
+        let effect = "lacks the key that is in use, so hearthd would not rejoin after a restart";
+        (format!("authkeys on {node} {effect}. Undo the edit, and use `hearth key rotate`."), true)
+    } else if value == attribute_value(UnusableFiles::Fatal) {
+        (errors("would not start again"), true)
+    } else {
+        (errors("uses the last working ones, also after a reboot"), false)
+    }
+}
+
+/// Adds a note for each node whose files have errors. The health is degraded only if that node could not rejoin.
 pub(super) fn add_warnings(status: &mut Status) {
     let online = status.nodes.iter().filter(|node| node.online);
-    let affected = online.filter_map(|node| {
-        Some((node.name.clone(), published_value(status, &node.name)? == attribute_value(UnusableFiles::Fatal)))
-    });
-    for (node, is_fatal) in affected.collect::<Vec<_>>() {
-        let effect = if is_fatal { "would not start again" } else { "uses the last working ones, also after a reboot" };
-        let text =
-            format!("The configuration files on {node} have errors, so hearthd {effect}. Run `hearth check` there.");
+    let warnings = online.filter_map(|node| Some(describe_files(&node.name, published_value(status, &node.name)?)));
+    for (text, is_fatal) in warnings.collect::<Vec<_>>() {
         if !is_fatal {
             status.notes.push(text);
             continue;
