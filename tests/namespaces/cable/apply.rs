@@ -433,6 +433,11 @@ fn each_rollback_goes_one_change_further_back() {
         await_groups(&testbed, "a", groups);
     }
     assert!(run_hearth(&testbed, "b", &["rollback", "--yes"], 2).contains("no earlier version"));
+
+    run_hearth(&testbed, "b", &["rollback", "3", "--yes"], 0);
+    await_groups(&testbed, "a", 3);
+    run_hearth(&testbed, "b", &["rollback", "--yes"], 0);
+    await_groups(&testbed, "a", 1);
 }
 
 /// Harm: the standby lacks a script, or has last month's, which nobody notices before the failover.

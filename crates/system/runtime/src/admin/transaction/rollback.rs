@@ -7,18 +7,20 @@ use hearth_api::{ChangeError, ConfigFiles};
 use hearth_types::{ConfigVersion, VersionKind};
 use std::collections::BTreeSet;
 
-/// The start of a rollback's comment, which is followed by the number of the restored version.
+/// The start of a rollback's comment. Only a step back ends with the number of the restored version.
 const ROLLBACK_COMMENT_PREFIX: &str = "rollback to version ";
 
 /// Proposes the files of the version `number`, or else those from before the latest change that has not been undone.
 pub(super) fn propose_rollback(cluster: &ClusterClient<'_>, number: Option<u64>) -> Result<Proposal, ChangeError> {
     let current = cluster.current_files()?;
+    // A rollback to a chosen version is a change like any other, so the next step back undoes it.
+    let suffix = if number.is_some() { ", chosen by number" } else { "" };
     let (number, files) = match number {
         Some(number) => (number, files_to_restore(cluster, &current, cluster.history.version(number)?)?),
         None => previous_version(cluster, &current)?,
     };
     require_same_nodes(cluster, &files, number)?;
-    let comment = Some(format!("{ROLLBACK_COMMENT_PREFIX}{number}"));
+    let comment = Some(format!("{ROLLBACK_COMMENT_PREFIX}{number}{suffix}"));
     Ok(Proposal { files, current, kind: ProposalKind::Rollback(number), comment, includes_local_edits: false })
 }
 
