@@ -218,6 +218,15 @@ impl Cluster {
         }
     }
 
+    /// Explains the wait for silent nodes that do not count as lost yet, and names a deadtime that prolongs it.
+    pub(crate) fn describe_silence(&self, nodes: &[NodeName]) -> String {
+        let names = Vec::from_iter(nodes.iter().map(NodeName::as_str)).join(", ");
+        let longest = nodes.iter().map(|node| self.longest_deadtime(node)).max();
+        let longer = longest.filter(|longest| *longest > self.config.cluster.timing.deadtime);
+        let cause = longer.map(|longest| format!(", because a longer deadtime of {longest:?} still applies"));
+        format!("still waiting for a heartbeat from {names}{}", cause.unwrap_or_default())
+    }
+
     /// Returns a status note for each peer that has another deadtime, or for which a former, longer one still applies.
     pub(crate) fn deadtime_notes(&self) -> impl Iterator<Item = String> {
         let local = self.config.cluster.timing.deadtime;

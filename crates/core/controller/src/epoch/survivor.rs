@@ -230,7 +230,7 @@ impl EpochState {
 fn describe_wait(cluster: &Cluster, reason: WaitReason) -> Option<String> {
     let absent = join_names(&cluster.absent_nodes());
     Some(match reason {
-        WaitReason::NotLostYet => format!("still waiting for a heartbeat from {absent}"),
+        WaitReason::NotLostYet => cluster.describe_silence(&cluster.absent_nodes()),
         WaitReason::Alive(SignOfLife::Heartbeat) => {
             format!("waiting for another node that has lost contact with {absent} too")
         }

@@ -68,7 +68,7 @@ impl WaitCondition {
             WaitReason::Alive(SignOfLife::Indirect) => {
                 return cluster.any_sign_of_life(now).map(WaitCondition::for_sign_of_life);
             }
-            WaitReason::NotLostYet => format!("still waiting for a heartbeat from {peer}"),
+            WaitReason::NotLostYet => cluster.describe_silence(std::slice::from_ref(peer)),
             WaitReason::OtherRules(rules) => return Some(WaitCondition::for_rule_mismatch(cluster, peer, rules)),
             WaitReason::TooFewPings => {
                 let (reached, total) = cluster.connectivity().ping_counts(now, cluster.config().cluster.timing.lease());

@@ -203,7 +203,7 @@ impl ReportContext<'_> {
             let (assignment, placement) = (cluster_state.assignments.get(&group.id), Some(placement));
             let state = group_state(self.resources, self.cluster, cluster_state, group, placement);
             let waiting_for = self.wait_reason(cluster_state, group);
-            let reason = match (&state, planner_stop_reason(placement)) {
+            let reason = match (&state, self.isolation_reason().or_else(|| planner_stop_reason(placement))) {
                 (RunState::Started, _) => placement_reason(assignment, placement),
                 (_, planner_block) => {
                     let reason = planner_block.or(waiting_for.map(StopReason::without_remedy));
@@ -263,6 +263,12 @@ impl ReportContext<'_> {
         }
     }
 
+    /// Returns the reason for every outage that an unplugged node sees. Any other reason would blame its peers.
+    fn isolation_reason(&self) -> Option<StopReason> {
+        let text = || "no interface of this node has a link; check its cables".to_owned();
+        self.lease.is_isolated().then(|| StopReason { text: text(), includes_remedy: true })
+    }
+
     pub(super) fn explain_group(
         &self,
         cluster_state: &ClusterState,
@@ -275,6 +281,7 @@ impl ReportContext<'_> {
         let state = group_state(self.resources, self.cluster, cluster_state, group, placement);
         let reason = placement_reason(assignment, placement);
         let waiting_for = self.wait_reason(cluster_state, group).map(StopReason::without_remedy);
+        let waiting_for = self.isolation_reason().or(waiting_for);
         let stop_reason = || {
             planner_stop_reason(placement)
                 .unwrap_or_else(|| fallback_stop_reason(self.cluster, cluster_state, group, &state, placement))
@@ -330,7 +337,7 @@ impl ReportContext<'_> {
         let node_events =
             silent.map(|node| self.fx.events.select_events(Some(node.as_str()), None)).unwrap_or_default();
         let death = node_events.iter().rfind(|event| event.name == "node-died");
-        let latest = latest_event(&history, &subjects, death).map(Into::into);
+        let latest = latest_event(&history, &subjects, assignment.map(|it| &it.node), death).map(Into::into);
 
         Explanation {
             subject: name.to_owned(),

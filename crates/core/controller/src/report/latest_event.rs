@@ -3,6 +3,7 @@
 use crate::Event;
 use crate::effects::event::STOPPING_EVENT;
 use crate::effects::event_log::NODE_LOSS_EVENTS;
+use hearth_types::NodeName;
 use std::time::Duration;
 
 /// Events that report a fault of a resource.
@@ -19,15 +20,21 @@ const MAX_REACTION_TIME: Duration = Duration::from_secs(60);
 /// Returns the latest event that explains the state of a group.
 ///
 /// `history` is the group's chain of events, oldest first, and `subjects` names the group and its members. A fault is
-/// preferred to the decision that it caused. `node_death` is the death of the group's node, if that node has been
-/// silent since.
+/// preferred to the decision that it caused. `node` is the group's node, and `node_death` is its death, if it has been
+/// silent since. Returns `None` if the group has moved while this node was not a member.
 pub(super) fn latest_event<'a>(
     history: &'a [Event],
     subjects: &[&str],
+    node: Option<&NodeName>,
     node_death: Option<&'a Event>,
 ) -> Option<&'a Event> {
     let group_events = || history.iter().rev().filter(|event| subjects.contains(&event.subject.as_str()));
     let is_one_of = |event: &Event, names: &[&str]| names.contains(&event.name.as_str());
+    let last_assignment = group_events().find_map(|event| event.assignment.as_deref());
+    if node.zip(last_assignment).is_some_and(|(node, assignment)| assignment.node != node.as_str()) {
+        return node_death;
+    }
+
     // A group is assigned to its node again, for its old reason, whenever a member is started again.
     let is_repeated = |event: &Event| {
         let placements = group_events()

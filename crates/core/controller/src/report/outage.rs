@@ -2,7 +2,7 @@
 
 use crate::report::health::root_cause_group;
 use crate::report::risk::{describe_unwritable_nodes, node_names};
-use crate::report::summary::{Headline, clause_about, describe_refused_packets};
+use crate::report::summary::{Headline, clause_about, describe_refused_packets, join_names};
 use crate::report::view::ReportContext;
 use crate::resources::blocked_starts::delayed_operation;
 use hearth_api::{GroupHealth, GroupView, Health, ResourceView, RunState, Status};
@@ -45,11 +45,15 @@ impl ReportContext<'_> {
     pub(super) fn outage_headline(&self, now: Timestamp, status: &Status, plan: &Plan) -> Option<Headline> {
         let cluster = self.cluster;
         let cluster_state = cluster.cluster_state()?;
-        let mut groups = cluster_state.model.groups.iter().zip(&status.groups);
-        if let Some(text) =
-            groups.find_map(|(group, view)| self.describe_unreachable_owner(cluster_state, group, view.label()))
-        {
-            return Some(Headline::for_waiting_node(text).with_detail(describe_refused_packets(cluster, now)));
+        let groups = cluster_state.model.groups.iter().zip(&status.groups).filter(|(_, view)| view.is_wanted());
+        let mut unreachable = groups.filter_map(|(group, view)| {
+            Some((view.label(), self.describe_unreachable_owner(cluster_state, group, view.label())?))
+        });
+        if let Some((_, text)) = unreachable.next() {
+            let others = join_names(&Vec::from_iter(unreachable.map(|(label, _)| label)));
+            let others = (!others.is_empty()).then(|| format!("{others} may also be down."));
+            let headline = Headline::for_waiting_node(text).with_detail(others);
+            return Some(headline.with_detail(describe_refused_packets(cluster, now)));
         }
 
         let down: Vec<&GroupView> = status.groups.iter().filter(|group| group.is_down()).collect();

@@ -201,7 +201,12 @@ pub(crate) fn command_outcome(
             outcomes.final_locations()?.map(|(group, node)| (cluster.config().group_label(group), node))
         )
     );
-    Some(Reply::Done { text, took_ms, notes: Vec::new() })
+    let notes = groups.iter().filter_map(|id| state.model.group(id)).filter_map(|group| {
+        let disabled = group.resources.get(state.overrides.enabled_members(group).len())?.primitive();
+        let label = cluster.config().group_label(&group.id);
+        Some(format!("Only part of {label} is running, because {disabled} is disabled."))
+    });
+    Some(Reply::Done { text, took_ms, notes: notes.collect() })
 }
 
 /// Lists groups by node, as in `db is running on a; web and mail are running on b`.

@@ -165,6 +165,33 @@ fn a_start_or_stop_that_fails_is_reported() {
 }
 
 #[test]
+fn a_move_reports_the_disabled_part_of_its_group() {
+    let mut cluster = start_pair();
+    assert_reply(&mut cluster, resource_request(ResourceAction::Stop, "web"), "Done", "Stopped");
+    let takeover = Request::Takeover { which: GroupSelector::All, wait: true };
+    assert_reply(&mut cluster, takeover, "Done", "is running, because web is disabled");
+}
+
+/// Harm: at night, the operator examines the healthy node instead of the cables, or is told of an old failure.
+#[test]
+fn an_unplugged_node_does_not_blame_its_peer() {
+    let mut cluster = start_pair();
+    let why = |cluster: &mut TestCluster| match cluster.request_and_wait(A, Request::Why { resource: "db".into() }) {
+        Reply::Why { why } => why,
+        other => panic!("{other:?}"),
+    };
+    cluster.pull_cables(A);
+    cluster.run(ms(3000));
+    assert!(why(&mut cluster).answer.contains("check its cables"), "{}", cluster.report());
+    assert!(cluster.status(A).groups[0].reason.contains("check its cables"));
+
+    cluster.plug_cables(A);
+    cluster.run(ms(3000));
+    assert_eq!(cluster.owner(), Some(B));
+    assert_eq!(why(&mut cluster).latest, None, "a has not seen the failover");
+}
+
+#[test]
 fn commands_leave_a_group_in_maintenance_alone() {
     let mut cluster = start_pair();
     cluster.request_and_wait(A, Request::Maintenance { on: true, name: None, since: String::new(), since_ms: 0 });

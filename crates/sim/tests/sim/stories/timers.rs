@@ -177,3 +177,16 @@ fn the_status_reports_a_former_deadtime_for_as_long_as_it_applies() {
     cluster.run(ms(5000));
     assert!(!has_note(&cluster), "{}", cluster.report());
 }
+
+#[test]
+fn a_delayed_failover_names_the_longer_deadtime_and_all_its_groups() {
+    let groups = [IP, "10.0.0.51"].map(|ip| group(&["a"], vec![address(ip)]));
+    let mut cluster = TestCluster::new(2, groups.into());
+    cluster.act(&Act::Deadtime(A, LONG_DEADTIME));
+    let mut cluster = cluster.start_serving();
+    cluster.power_off(A);
+    cluster.run(ms(2000));
+    let summary = cluster.status(B).summary;
+    assert!(summary.contains("a longer deadtime of 5s still applies"), "{summary}");
+    assert!(summary.contains("10.0.0.51 may also be down"), "{summary}");
+}
