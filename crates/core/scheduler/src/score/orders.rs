@@ -106,18 +106,32 @@ pub(crate) fn place_with_orders<'a>(
 /// Returns the top-level resources that may stop only after an unmanaged resource that is running.
 pub(super) fn predecessors_of_unmanaged(indexed: &IndexedModel<'_>, facts: &PlacementFacts) -> BTreeSet<usize> {
     let is_fixed = |member: usize| indexed.unmanaged[member] && !facts.active[member].is_empty();
-    let mut stack: Vec<usize> =
-        (0..indexed.units.len()).filter(|unit| indexed.units[*unit].members.clone().any(is_fixed)).collect();
+    let fixed = (0..indexed.units.len()).filter(|unit| indexed.units[*unit].members.clone().any(is_fixed));
+    let is_fixed_primary =
+        |member: usize| indexed.unmanaged[member] && facts.active[member].iter().any(|(_, is_promoted)| *is_promoted);
+    predecessors_of(indexed, fixed.collect(), |order| {
+        !order.then.promoted || indexed.members_of(order.then).any(is_fixed_primary)
+    })
+}
+
+/// Returns the top-level resources whose stop would interrupt a promotable clone.
+pub(super) fn predecessors_of_promotables(indexed: &IndexedModel<'_>) -> BTreeSet<usize> {
+    let promotables = (0..indexed.units.len()).filter(|unit| indexed.units[*unit].promotable);
+    predecessors_of(indexed, promotables.collect(), |_| true)
+}
+
+/// Returns the direct and indirect predecessors of the top-level resources in `stack`, along the orders that propagate a stop and
+/// for which `is_active` holds.
+fn predecessors_of(
+    indexed: &IndexedModel<'_>,
+    mut stack: Vec<usize>,
+    is_active: impl Fn(&OrderedPair) -> bool,
+) -> BTreeSet<usize> {
     if stack.is_empty() {
         return BTreeSet::new();
     }
 
-    let is_fixed_primary =
-        |member: usize| indexed.unmanaged[member] && facts.active[member].iter().any(|(_, is_promoted)| *is_promoted);
-    let binding = |order: &&OrderedPair| {
-        let is_active = !order.then.promoted || indexed.members_of(order.then).any(is_fixed_primary);
-        order.symmetrical && order.choice.is_none() && is_active
-    };
+    let binding = |order: &&OrderedPair| order.symmetrical && order.choice.is_none() && is_active(order);
     let edges: BTreeSet<(usize, usize)> =
         indexed.required_orders.iter().filter(binding).map(|order| (order.then.unit, order.first.unit)).collect();
     let mut found = BTreeSet::new();

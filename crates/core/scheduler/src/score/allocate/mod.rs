@@ -8,7 +8,7 @@ mod utilization;
 
 use crate::score::arithmetic::{INFINITY, add_scores};
 use crate::score::indexed::{ColocationEdge, Colocations, IndexedModel, ItemKind, ScoredItem};
-use crate::score::orders::predecessors_of_unmanaged;
+use crate::score::orders::{predecessors_of_promotables, predecessors_of_unmanaged};
 use crate::score::rank::NodeRank;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
@@ -141,6 +141,8 @@ pub(crate) struct Allocator<'a> {
     strategy: PlacementStrategy,
     /// The top-level resources that cannot stop, because an unmanaged resource would have to stop first.
     held_units: BTreeSet<usize>,
+    /// The top-level resources that do not move to even out the load, because that would interrupt a primary.
+    unbalanced_units: BTreeSet<usize>,
     pub(crate) trace: Option<ScoreTrace>,
 }
 
@@ -164,6 +166,7 @@ impl<'a> Allocator<'a> {
             free_capacity: indexed.capacity.clone(),
             strategy: indexed.model.properties.strategy,
             held_units: predecessors_of_unmanaged(indexed, facts),
+            unbalanced_units: predecessors_of_promotables(indexed),
             trace: explain.then(|| vec![Vec::new(); units]),
         };
 
@@ -404,7 +407,8 @@ impl<'a> Allocator<'a> {
             return Some(node);
         }
 
-        let stays = current.filter(|node| row[best] > 0 && row[*node] == row[best]);
+        let keeps_tie = row[best] > 0 || self.unbalanced_units.contains(&self.item(item).unit);
+        let stays = current.filter(|node| keeps_tie && row[*node] == row[best]);
         Some(stays.unwrap_or(best))
     }
 
