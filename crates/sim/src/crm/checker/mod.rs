@@ -148,7 +148,7 @@ pub struct JournalChecker {
     down_nodes: BTreeSet<usize>,
     /// The nodes that have lost power, and that no daemon has declared lost yet.
     silent_nodes: BTreeSet<usize>,
-    /// The nodes that completed their shutdown before they could know that all others would follow.
+    /// The nodes that were already down when all began to shut down, or that exited before they could know of that.
     exited_nodes: BTreeSet<usize>,
     /// The nodes that may lose their lease.
     isolated_nodes: BTreeSet<usize>,
@@ -216,7 +216,10 @@ impl JournalChecker {
                 self.outage = Some(*outage);
                 match outage {
                     Outage::PowerFailure => {}
-                    Outage::Shutdown(..) | Outage::StopAll(_) => self.down_nodes.extend(nodes),
+                    Outage::Shutdown(..) | Outage::StopAll(_) => {
+                        self.exited_nodes.extend(&self.down_nodes);
+                        self.down_nodes.extend(nodes);
+                    }
                     // Either node of a pair can win the race to fence the other.
                     Outage::Partition(_) if nodes.len() == 2 => self.isolated_nodes.extend(nodes),
                     Outage::Partition(node) | Outage::LostMajority(node) => _ = self.isolated_nodes.insert(*node),

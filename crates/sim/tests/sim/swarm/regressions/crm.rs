@@ -86,6 +86,11 @@ const VARIANTS: &[(u64, u64, &str)] = &[
 ];
 
 const AS_DRAWN: &[(u64, &str)] = &[
+    (8_310_004_142, "a shutdown of all nodes loses its majority early, because one node is already off"),
+    (
+        8_310_001_641,
+        "a promotable clone restarts, because an unmanaged dependent makes its predecessor move for the load",
+    ),
     (8_400_049_623, "a resource stops when its primary becomes unmanaged on a node that another dependent cannot use"),
     (8_400_043_677, "a deadlock, because the withdrawal of an instance waits for a dependent's stop that has ended"),
     (
