@@ -19,6 +19,8 @@ pub struct InternalStatus {
     /// True while the cluster state may be outdated. That is the case if it shows the membership of an earlier daemon on this
     /// node, if the node has no link, or if the node is waiting for its peers after a pause or the return of a link.
     pub is_outdated: bool,
+    /// The membership generation of each node, which changes when its daemon is restarted.
+    pub generations: BTreeMap<String, u64>,
     /// True if this node has left the cluster cleanly, and has not joined again.
     pub has_left: bool,
     /// True while the merge of a diverged epoch may still restore groups that are missing from this status.
@@ -36,6 +38,9 @@ pub struct Incident {
     pub cause: String,
     /// True once the cause names a failed start or stop.
     pub has_failed_recovery: bool,
+    /// The time in milliseconds for which the fault had lasted when Hearth acted on it, if that follows from the timers.
+    #[serde(default)]
+    pub detection_ms: u64,
     /// The index of the log at which the group was running again.
     pub ended_at: Option<u64>,
 }

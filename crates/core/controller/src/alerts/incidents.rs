@@ -9,6 +9,7 @@ use hearth_scheduler::reason::render_reason;
 use hearth_types::output::summarize_failure;
 use hearth_types::{AssignmentId, GroupId, GroupSpec, NodeName, OpAction, ResourceId};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The last assignment of each group.
 type Owners = BTreeMap<GroupId, (NodeName, AssignmentId)>;
@@ -101,7 +102,7 @@ pub(crate) fn explain_interruption(
     interruption: Interruption<'_>,
 ) -> Option<Incident> {
     let state = cluster.cluster_state()?;
-    let (mut kind, cause) = diagnose(cluster, state, state.model.group(group)?, node, interruption);
+    let (mut kind, cause, detection) = diagnose(cluster, state, state.model.group(group)?, node, interruption);
     // Constraints pass a fault on to other groups.
     let has_fault = |other: &Incident| other.kind == IncidentKind::Fault && other.node == node.as_str();
     if kind < IncidentKind::Planned && !cluster.rules().is_empty() && incidents.all_ongoing().any(has_fault) {
@@ -118,21 +119,28 @@ pub(crate) fn explain_interruption(
             ..earlier.clone()
         },
         Some(earlier) if earlier.kind >= kind => earlier.clone(),
-        _ => Incident { node: node.to_string(), kind, cause, has_failed_recovery: is_recovery_failure, ended_at: None },
+        _ => Incident {
+            node: node.to_string(),
+            kind,
+            cause,
+            has_failed_recovery: is_recovery_failure,
+            detection_ms: detection.as_millis() as u64,
+            ended_at: None,
+        },
     })
 }
 
-/// Returns the kind and the cause of an interruption of a group on `node`.
+/// Returns the kind and the cause of an interruption of a group on `node`, and how long the timers have delayed its detection.
 fn diagnose(
     cluster: &Cluster,
     state: &ClusterState,
     group: &GroupSpec,
     node: &NodeName,
     interruption: Interruption<'_>,
-) -> (IncidentKind, String) {
+) -> (IncidentKind, String, Duration) {
     let decision = match interruption {
         Interruption::Failure(resource, action, message) => {
-            return (IncidentKind::Fault, describe_failure(resource, node, action, message));
+            return (IncidentKind::Fault, describe_failure(resource, node, action, message), Duration::ZERO);
         }
         Interruption::Decision(reason) => Some(render_reason(reason, |_| false)),
         Interruption::NodeLoss | Interruption::Other => None,
@@ -148,23 +156,25 @@ fn diagnose(
         || (is_local && cluster.shutdown().is_some());
     let cannot_write = if is_local { cluster.cannot_write() } else { cluster.peer_cannot_write(node) };
 
-    if (is_leaving && !is_lost) || state.nodes.get(node).is_none_or(|node| node.member == MemberState::Left) {
-        (IncidentKind::Planned, format!("hearthd was stopped on {node}"))
-    } else if cannot_write {
-        (IncidentKind::Fault, format!("{node} could not write its state (disk full or failing)"))
-    } else if is_lost {
-        (IncidentKind::Fault, format!("{node} stopped responding"))
-    } else if let Some(command) = describe_command(state, group, node, decision.as_deref()) {
-        (IncidentKind::Planned, command)
-    } else if let Some(fault) = describe_node_fault(cluster, state, group, node) {
-        (IncidentKind::Fault, fault)
-    } else if let Some(reason) = decision {
-        (IncidentKind::Decision, reason)
-    } else if state.versions.verification.is_some() {
-        (IncidentKind::Unknown, "it was restarted after a configuration change".to_owned())
-    } else {
-        (IncidentKind::Unknown, format!("it stopped running on {node}"))
-    }
+    let (kind, cause) =
+        if (is_leaving && !is_lost) || state.nodes.get(node).is_none_or(|node| node.member == MemberState::Left) {
+            (IncidentKind::Planned, format!("hearthd was stopped on {node}"))
+        } else if cannot_write {
+            (IncidentKind::Fault, format!("{node} could not write its state (disk full or failing)"))
+        } else if is_lost {
+            (IncidentKind::Fault, format!("{node} stopped responding"))
+        } else if let Some(command) = describe_command(state, group, node, decision.as_deref()) {
+            (IncidentKind::Planned, command)
+        } else if let Some((fault, detection)) = describe_node_fault(cluster, state, group, node) {
+            return (IncidentKind::Fault, fault, detection);
+        } else if let Some(reason) = decision {
+            (IncidentKind::Decision, reason)
+        } else if state.versions.verification.is_some() {
+            (IncidentKind::Unknown, "it was restarted after a configuration change".to_owned())
+        } else {
+            (IncidentKind::Unknown, format!("it stopped running on {node}"))
+        };
+    (kind, cause, Duration::ZERO)
 }
 
 /// Returns the operator's request that takes a group off a node. `decision` is the planner's reason.
@@ -187,29 +197,34 @@ fn describe_command(
     decision.filter(|_| is_requested).map(str::to_owned)
 }
 
-/// Returns the fault that drives a group off a node that is still online.
-fn describe_node_fault(cluster: &Cluster, state: &ClusterState, group: &GroupSpec, name: &NodeName) -> Option<String> {
-    let node = state.nodes.get(name)?;
+/// Returns the fault that drives a group off a node that is still online, and how long the timers have delayed its detection.
+fn describe_node_fault(
+    cluster: &Cluster,
+    state: &ClusterState,
+    group: &GroupSpec,
+    name: &NodeName,
+) -> Option<(String, Duration)> {
+    let (node, timing) = (state.nodes.get(name)?, cluster.config().cluster.timing);
     if let Some(unclean) = &node.unclean {
-        return Some(format!("{name} was unclean ({})", unclean.reason));
+        return Some((format!("{name} was unclean ({})", unclean.reason), Duration::ZERO));
     }
     for (id, address) in group.resources.iter().filter_map(|member| Some((&member.id, member.address()?))) {
         if node.unservable_resources.contains(id) {
-            return Some(format!("{name} lost the network link for {id}"));
+            return Some((format!("{name} lost a network link"), timing.carrier_grace));
         }
         if !state.attributes.is_empty() && hearth_scheduler::is_provider_overdue(state, name, address.ip) {
-            return Some(format!("{name} did not get {id} from its provider"));
+            return Some((format!("{name} did not get {id} from its provider"), Duration::ZERO));
         }
     }
 
     let mut checks = cluster.graph().checks().get(&group.id).into_iter().flatten().map(|check| &check.attribute);
     if let Some(check) = checks.find(|check| NodeCheck::parse_result(state.attribute(name, check)) == Some(false)) {
-        return Some(format!("the check {check} failed on {name}"));
+        return Some((format!("the check {check} failed on {name}"), Duration::ZERO));
     }
     let (reached, total) = node.ping_counts;
     let is_worse =
         state.nodes.values().any(|other| other.member == MemberState::Admitted && other.ping_counts.0 > reached);
-    is_worse.then(|| format!("{name} reached only {reached} of {total} ping nodes"))
+    is_worse.then(|| (format!("{name} reached only {reached} of {total} ping nodes"), timing.deadping + timing.lease()))
 }
 
 /// Returns a clause such as `db failed to start on web1 (no such file)`.

@@ -56,6 +56,9 @@ struct RefusalLog {
     pause: Duration,
     #[serde(rename = "untold")]
     unlogged: u64,
+    /// The time of the latest refusal.
+    #[serde(default)]
+    refused_at: Option<Timestamp>,
 }
 
 /// The shortest and longest pause between two log messages about the same kind of refused packets. The pause doubles
@@ -77,23 +80,24 @@ impl WireVersions {
         let (shortest, longest) = REFUSAL_LOG_PAUSES;
         let Some(logged) = self.logged_refusals.get_mut(key).filter(|logged| now.since(logged.at) < 3 * logged.pause)
         else {
-            self.logged_refusals.insert(key.to_owned(), RefusalLog { at: now, pause: shortest, unlogged: 0 });
+            self.logged_refusals
+                .insert(key.to_owned(), RefusalLog { at: now, pause: shortest, unlogged: 0, refused_at: Some(now) });
             return Some(count);
         };
 
-        logged.unlogged += count;
+        (logged.unlogged, logged.refused_at) = (logged.unlogged + count, Some(now));
         if now.since(logged.at) < logged.pause {
             return None;
         }
         let pause = (logged.pause * 2).min(longest);
-        Some(std::mem::replace(logged, RefusalLog { at: now, pause, unlogged: 0 }).unlogged)
+        Some(std::mem::replace(logged, RefusalLog { at: now, pause, unlogged: 0, refused_at: Some(now) }).unlogged)
     }
 
-    /// Returns true if packets were recently refused for `reason`. Older refusals, such as those before a key was
+    /// Returns true if packets were refused for `reason` within `max_age`. Older refusals, such as those before a key was
     /// fixed, no longer indicate a problem.
-    pub(crate) fn has_recent_refusals(&self, now: Timestamp, reason: &str) -> bool {
+    pub(crate) fn has_recent_refusals(&self, now: Timestamp, reason: &str, max_age: Duration) -> bool {
         let mut logged = self.logged_refusals.iter().filter(|(key, _)| key.ends_with(reason));
-        logged.any(|(_, logged)| now.since(logged.at) < 3 * logged.pause)
+        logged.any(|(_, logged)| now.since(logged.refused_at.unwrap_or(logged.at)) < max_age)
     }
 
     /// Forgets a node that was removed from ha.cf.

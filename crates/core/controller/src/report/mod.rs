@@ -143,6 +143,9 @@ impl ReportContext<'_> {
             is_outdated: member.is_some_and(|node| node.incarnation != self.cluster.incarnation())
                 || self.lease.is_isolated()
                 || self.lease.is_suspended(),
+            generations: (state.into_iter().flat_map(|state| &state.nodes))
+                .map(|(name, node)| (name.to_string(), node.generation.0.into()))
+                .collect(),
             has_left: member.is_some_and(|node| node.member == hearth_cib::MemberState::Left),
             service: service_sentence,
             details,
@@ -241,7 +244,8 @@ impl ReportContext<'_> {
         notes.extend(self.fencing.unrecorded_fence_warnings(self.cluster));
         notes.extend(self.cluster.wire_version_note());
 
-        let is_ongoing = |(reason, _): &(&String, &u64)| self.cluster.wire_versions().has_recent_refusals(now, reason);
+        let (refusals, max_age) = (self.cluster.wire_versions(), summary::max_refusal_age(self.cluster));
+        let is_ongoing = |(reason, _): &(&String, &u64)| refusals.has_recent_refusals(now, reason, max_age);
         for (reason, count) in self.cluster.refused_packets().iter().filter(is_ongoing) {
             notes.push(format!("Refused packets ({count} so far): {reason}."));
         }

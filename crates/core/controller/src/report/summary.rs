@@ -41,10 +41,14 @@ impl Headline {
     }
 }
 
-/// Returns a sentence about packets that are being refused, most often because the keys differ. Their sender counts as gone
-/// after `deadtime`, like any other.
+/// Returns the time after which the sender of refused packets counts as gone, like any other that falls silent.
+pub(super) fn max_refusal_age(cluster: &Cluster) -> Duration {
+    cluster.config().cluster.timing.deadtime + REFUSAL_REPORT_DELAY
+}
+
+/// Returns a sentence about packets that are being refused, most often because the keys differ.
 pub(super) fn describe_refused_packets(cluster: &Cluster, now: Timestamp) -> Option<String> {
-    let max_age = cluster.config().cluster.timing.deadtime + REFUSAL_REPORT_DELAY;
+    let max_age = max_refusal_age(cluster);
     let last = cluster.wire_versions().last_refused.as_ref().filter(|last| now.since(last.at) < max_age)?;
     // If a packet of a peer was accepted after the refusal, its key has been corrected.
     let is_refused = |node: &NodeName| cluster.last_heard_at(node).is_none_or(|at| at + REFUSAL_REPORT_DELAY < last.at);

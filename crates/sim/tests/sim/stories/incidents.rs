@@ -31,7 +31,7 @@ fn assert_incident(cluster: &mut TestCluster, kind: IncidentKind, cause: &str) {
 fn an_interruption_names_its_cause() {
     for (act, kind, cause) in [
         (Act::PowerOff(A), Fault, "a stopped responding"),
-        (Act::Pull { node: A, link: 0 }, Fault, "a lost the network link for 10.0.0.50"),
+        (Act::Pull { node: A, link: 0 }, Fault, "a lost a network link"),
         (Act::Stop(A), Planned, "hearthd was stopped on a"),
         (Act::Feature(B, FeatureAct::NodeStandby(A, true)), Planned, "a was drained"),
         (Act::Standby(A), Planned, "planned move"),
@@ -70,7 +70,7 @@ fn an_owner_that_boots_without_a_network_reports_no_start() {
     cluster.run(ms(5000));
     let group = &cluster.status(A).groups[0];
     assert_eq!(group.state, "stopped", "{}", cluster.report());
-    assert!(!group.reason.contains("preferred") && group.reason.contains(" b"), "{}", group.reason);
+    assert!(group.reason.contains("check its cables"), "{}", group.reason);
 }
 
 #[test]

@@ -6,6 +6,7 @@
 //! cluster. The other nodes report the outages that they saw in the meantime, also to a node that was only frozen.
 
 mod failover;
+mod history;
 mod shared;
 
 use super::ControlClients;
@@ -14,11 +15,9 @@ use crate::messages::LoopSender;
 use crate::os::clock;
 use crate::persistence::vault;
 use crate::resources::readiness::ReadinessTester;
-use hearth_api::{
-    AvailabilityView, FailoverView, GroupHealth, GroupView, Incident, IncidentKind, OutageView, Reply, Request,
-    RunState, Status,
-};
+use hearth_api::{AvailabilityView, GroupHealth, GroupView, Incident, IncidentKind, Reply, Request, RunState, Status};
 use hearth_controller::Input;
+use history::{DAY_MS, GroupHistory, Location, Outage, UNOBSERVED_CAUSE};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -35,15 +34,6 @@ const UPDATE_INTERVAL_PER_GROUP: Duration = Duration::from_millis(1);
 /// The interval between two evaluations while an alert is pending or a group is unreachable. Polling is needed, because
 /// only the group's owner gets an event when that condition ends.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const DAY_MS: u64 = 86_400_000;
-/// Outages that ended longer ago than this are deleted.
-const RETENTION_MS: u64 = 366 * DAY_MS;
-/// The maximum number of stored outages for each group. Beyond that, the shortest is deleted.
-const MAX_OUTAGES: usize = 200;
-/// The maximum number of outages for each group in a status.
-const MAX_REPORTED_OUTAGES: usize = 5;
-/// The cause of an outage whose beginning this node did not observe.
-const UNOBSERVED_CAUSE: &str = "it was already down when this node joined the cluster";
 
 impl ControlClients {
     /// Triggers a new evaluation of the groups.
@@ -168,60 +158,6 @@ fn is_member(status: &Status) -> bool {
     status.nodes.iter().any(|node| node.local && node.online) && !status.internal.is_outdated
 }
 
-/// The availability history of one group, from the time when it first ran.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct GroupHistory {
-    /// The start of the observation, in milliseconds since the Unix epoch.
-    since_ms: u64,
-    /// The outages, oldest first. The last one may still be in progress.
-    outages: Vec<Outage>,
-    /// The time at which the group was last seen running on this node, in milliseconds since the Unix epoch.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    last_ran_ms: Option<u64>,
-    /// The location at which this daemon last saw the group.
-    #[serde(skip)]
-    last_location: Option<Location>,
-    /// The enabled members that the group had when this daemon last saw it running.
-    #[serde(skip)]
-    last_members: Vec<String>,
-    /// True if there was an outage that offline nodes have not been informed of.
-    #[serde(skip)]
-    has_unreported_outage: bool,
-    /// True if a peer has reported an outage for a time in which this node saw the group running.
-    #[serde(skip)]
-    has_correction: bool,
-    /// The kind of the last outage's cause, while its incident may still add to that cause.
-    #[serde(skip)]
-    cause_kind: Option<IncidentKind>,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Outage {
-    from_ms: u64,
-    /// The end of the outage; `None` while it is in progress.
-    to_ms: Option<u64>,
-    cause: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    failover: Option<FailoverView>,
-}
-
-/// The node on which a group is running, if any.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Location {
-    Node(String),
-    Nowhere,
-}
-
-impl Location {
-    /// Returns the location of a group, or `None` if its node is still `probing` it.
-    fn of_group(group: &GroupView, probing: &BTreeSet<&str>) -> Option<Location> {
-        if let (RunState::Started, Some(node)) = (&group.state, &group.node) {
-            return Some(Location::Node(node.clone()));
-        }
-        (!probing.contains(&*group.id)).then_some(Location::Nowhere)
-    }
-}
-
 /// Returns the groups with a member whose state on an online node is not known yet.
 fn probing_groups(status: &Status) -> BTreeSet<&str> {
     let is_online = |name: &String| status.nodes.iter().any(|node| node.name == *name && node.online);
@@ -230,40 +166,6 @@ fn probing_groups(status: &Status) -> BTreeSet<&str> {
         .iter()
         .filter(|resource| resource.state == RunState::Unknown && resource.node.as_ref().is_some_and(is_online));
     unknown.map(|resource| resource.group.as_str()).collect()
-}
-
-impl GroupHistory {
-    fn new(since_ms: u64, location: Location, last_members: Vec<String>) -> GroupHistory {
-        GroupHistory { since_ms, last_location: Some(location), last_members, ..GroupHistory::default() }
-    }
-
-    /// Returns true if a group is starting only because members were added or enabled.
-    fn is_only_growing(&self, group: &GroupView, status: &Status) -> bool {
-        let is_here = matches!(&self.last_location, Some(Location::Node(node)) if group.node.as_ref() == Some(node));
-        let keeps_old_members = || {
-            let old: BTreeSet<&String> = self.last_members.iter().collect();
-            let members = status.resources.iter().filter(|member| member.group == group.id);
-            // A new member other than an address restarts the later ones, which only their node sees.
-            let kept = members.take_while(|member| old.contains(&member.id) || member.gate.is_some());
-            kept.filter(|member| old.contains(&member.id) && member.state == RunState::Started).count() == old.len()
-        };
-        is_here && group.state == RunState::Starting && group.resources != self.last_members && keeps_old_members()
-    }
-
-    /// Stops tracking a clone instance that its clone does not currently need, and keeps its history. Returns true if
-    /// this ended an outage.
-    fn suspend_tracking(&mut self, now_ms: u64) -> bool {
-        (self.last_location, self.cause_kind) = (None, None);
-        let open = self.outages.last_mut().filter(|outage| outage.to_ms.is_none());
-        open.map(|outage| outage.to_ms = Some(now_ms.max(outage.from_ms))).is_some()
-    }
-}
-
-impl Outage {
-    /// Returns how many milliseconds of this outage lie between `from_ms` and `now_ms`.
-    fn overlap_ms(&self, from_ms: u64, now_ms: u64) -> u64 {
-        self.to_ms.unwrap_or(now_ms).min(now_ms).saturating_sub(self.from_ms.max(from_ms))
-    }
 }
 
 /// The availability history of all groups, as stored in the state directory.
@@ -407,7 +309,10 @@ impl Availability {
                 (None, Location::Node(_)) if was_down && !is_planned => Some((last_seen_ms, Some(now_ms))),
                 (None, Location::Nowhere) if is_planned && !is_down => Some((now_ms, None)),
                 (Some(old), new) if old == new => None,
-                (None, Location::Node(_)) if is_down => Some((last_seen_ms, Some(last_seen_ms))),
+                (None, Location::Node(_)) if is_down => {
+                    history.mark_unobserved_end();
+                    Some((last_seen_ms, Some(last_seen_ms)))
+                }
                 (None, Location::Node(_)) => None,
                 (None, Location::Nowhere) => Some((last_seen_ms, None)),
                 // Both sides of a split were running the group, so there was no outage.
@@ -425,7 +330,11 @@ impl Availability {
                 history.has_unreported_outage |= is_any_node_offline || has_resumed;
                 // The observation seems to begin in the future if the clock was set back.
                 let from_ms = if history.since_ms <= now_ms { from_ms.max(history.since_ms) } else { from_ms };
-                history.record_outage(from_ms, to_ms, old_node, incident);
+                history.record_outage((from_ms, to_ms), old_node, incident, (group, status));
+                if let Some(from_ms) = history.settle_presumed_outage(status.internal.incidents.get(&group.id), status)
+                {
+                    (self.unobserved_period, self.all_online_since_ms) = (Some((from_ms, now_ms)), None);
+                }
                 history.prune_outages(now_ms);
             }
             changed |= history.follow_incident(incident) || interval.is_some();
@@ -464,79 +373,6 @@ impl Availability {
 pub(crate) fn save_history(state_dir: &Path, text: &str, encrypt: bool) -> std::io::Result<()> {
     let text = if encrypt { vault::encrypt(state_dir, text)? } else { text.to_owned() };
     crate::config::files::write_private(&state_dir.join(FILE_NAME), text.as_bytes())
-}
-
-impl GroupHistory {
-    /// Ends the outage that is in progress, or adds a new one if there is none. `node` is where this daemon last saw the
-    /// group running.
-    fn record_outage(&mut self, from_ms: u64, to_ms: Option<u64>, node: Option<String>, incident: Option<&Incident>) {
-        match self.outages.last_mut().filter(|last| last.to_ms.is_none()) {
-            Some(last) => last.to_ms = to_ms.map(|to| to.max(last.from_ms)),
-            None => {
-                let is_decided = incident.is_some_and(|incident| incident.kind == IncidentKind::Decision);
-                self.cause_kind = (node.is_some() || is_decided).then_some(IncidentKind::Unknown);
-                let cause = match node {
-                    Some(node) => {
-                        incident.map_or_else(|| format!("it stopped running on {node}"), |it| it.cause.clone())
-                    }
-                    None => UNOBSERVED_CAUSE.to_owned(),
-                };
-                self.outages.push(Outage { from_ms, to_ms, cause, failover: None });
-            }
-        }
-    }
-
-    /// Copies the cause of the last outage from its incident. Returns true if the outage has changed.
-    fn follow_incident(&mut self, incident: Option<&Incident>) -> bool {
-        let (Some(kind), Some(outage)) = (&mut self.cause_kind, self.outages.last_mut()) else { return false };
-        let before = outage.clone();
-        if let Some(incident) = incident.filter(|incident| incident.kind >= (*kind).max(IncidentKind::Decision)) {
-            (*kind, outage.cause) = (incident.kind, incident.cause.clone());
-            if let (IncidentKind::Fault, Some(Location::Node(to))) = (incident.kind, &self.last_location) {
-                outage.failover =
-                    (incident.node != *to).then(|| FailoverView { from: incident.node.clone(), to: to.clone() });
-            }
-        }
-        self.cause_kind.take_if(|_| outage.to_ms.is_some());
-        *outage != before
-    }
-
-    fn view(&self, group: &str, now_ms: u64) -> AvailabilityView {
-        let uptime_ratio = |days: u64| {
-            let from_ms = now_ms.saturating_sub(days * DAY_MS).max(self.since_ms);
-            let down_ms: u64 = self.outages.iter().map(|outage| outage.overlap_ms(from_ms, now_ms)).sum();
-            let total_ms = now_ms.saturating_sub(from_ms).max(1);
-            1.0 - down_ms.min(total_ms) as f64 / total_ms as f64
-        };
-
-        let to_view = |outage: &Outage| OutageView {
-            from_ms: outage.from_ms,
-            took_ms: outage.to_ms.map(|to| to.saturating_sub(outage.from_ms)),
-            cause: match outage.cause.as_str() {
-                UNOBSERVED_CAUSE => format!("{UNOBSERVED_CAUSE}, so the duration is an estimate"),
-                cause => cause.to_owned(),
-            },
-            failover: outage.failover.clone(),
-        };
-        AvailabilityView {
-            group: group.to_owned(),
-            since_ms: self.since_ms,
-            day: uptime_ratio(1),
-            month: uptime_ratio(30),
-            year: uptime_ratio(365),
-            outages: self.outages.iter().rev().take(MAX_REPORTED_OUTAGES).map(to_view).collect(),
-        }
-    }
-
-    /// Deletes expired outages, and the shortest earlier outage if there are too many.
-    fn prune_outages(&mut self, now_ms: u64) {
-        self.outages.retain(|outage| outage.to_ms.is_none_or(|to| now_ms.saturating_sub(to) < RETENTION_MS));
-        if self.outages.len() > MAX_OUTAGES {
-            let length = |outage: &Outage| outage.overlap_ms(0, now_ms);
-            let shortest = (0..self.outages.len() - 1).min_by_key(|index| length(&self.outages[*index]));
-            shortest.map(|index| self.outages.remove(index));
-        }
-    }
 }
 
 #[cfg(test)]

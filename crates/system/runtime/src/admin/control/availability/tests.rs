@@ -1,7 +1,7 @@
 //! Tests of the availability figures across outages and restarts.
 
 use super::*;
-use hearth_api::NodeView;
+use hearth_api::{NodeView, OutageView};
 
 const HOUR_MS: u64 = DAY_MS / 24;
 const START_MS: u64 = 1_700_000_000_000;
@@ -119,7 +119,14 @@ fn healthy_status(seconds: u64, state: &str, node: &str) -> Status {
 }
 
 fn with_incident(mut status: Status, kind: IncidentKind, cause: &str, ended_at: Option<u64>) -> Status {
-    let incident = Incident { node: "web1".into(), kind, cause: cause.into(), has_failed_recovery: false, ended_at };
+    let incident = Incident {
+        node: "web1".into(),
+        kind,
+        cause: cause.into(),
+        has_failed_recovery: false,
+        detection_ms: 0,
+        ended_at,
+    };
     status.internal.incidents.insert("web".into(), incident);
     status
 }
@@ -458,4 +465,37 @@ fn only_overlapping_failovers_are_reported_as_one() {
         let sentence = cause_and_failover(&statuses).1.unwrap();
         assert!(sentence.starts_with(subject), "{sentence}");
     }
+}
+
+/// Harm: a firewall between the nodes lowers the figures of a group that has served its clients throughout.
+#[test]
+fn silence_of_the_owner_is_no_outage_if_its_daemon_has_kept_the_group_running() {
+    let outages_after = |generation: u64| {
+        let running = |hour, generation| {
+            let mut status = status_at(hour, "started", "web1");
+            status.internal.incidents.clear();
+            status.internal.generations.insert("web1".into(), generation);
+            status
+        };
+        let mut silent = status_at(1, "blocked", "web1");
+        silent.internal.generations.insert("web1".into(), 1);
+
+        let mut availability = Availability::default();
+        for status in [running(0, 1), silent, running(2, generation)] {
+            availability.observe(&status);
+        }
+        availability.views(START_MS + DAY_MS)[0].outages.len()
+    };
+    assert_eq!((outages_after(1), outages_after(2)), (0, 1));
+}
+
+#[test]
+fn outage_includes_the_time_that_its_detection_has_taken() {
+    let mut stopped = status_at(1, "stopped", "web2");
+    stopped.internal.incidents.values_mut().for_each(|incident| incident.detection_ms = 3600);
+    let mut availability = Availability::default();
+    for status in [status_at(0, "started", "web2"), stopped, status_at(2, "started", "web3")] {
+        availability.observe(&status);
+    }
+    assert_eq!(availability.views(START_MS + DAY_MS)[0].outages[0].took_ms, Some(HOUR_MS + 3600));
 }

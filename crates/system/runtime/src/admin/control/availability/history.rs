@@ -1,0 +1,226 @@
+//! The outages of one group.
+
+use hearth_api::{AvailabilityView, FailoverView, GroupView, Incident, IncidentKind, OutageView, RunState, Status};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+pub(super) const DAY_MS: u64 = 86_400_000;
+/// Outages that ended longer ago than this are deleted.
+const RETENTION_MS: u64 = 366 * DAY_MS;
+/// The maximum number of stored outages for each group. Beyond that, the shortest is deleted.
+pub(super) const MAX_OUTAGES: usize = 200;
+/// The maximum number of outages for each group in a status.
+const MAX_REPORTED_OUTAGES: usize = 5;
+/// The cause of an outage whose beginning this node did not observe.
+pub(super) const UNOBSERVED_CAUSE: &str = "it was already down when this node joined the cluster";
+
+/// The availability history of one group, from the time when it first ran.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct GroupHistory {
+    /// The start of the observation, in milliseconds since the Unix epoch.
+    pub since_ms: u64,
+    /// The outages, oldest first. The last one may still be in progress.
+    pub outages: Vec<Outage>,
+    /// The time at which the group was last seen running on this node, in milliseconds since the Unix epoch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_ran_ms: Option<u64>,
+    /// The location at which this daemon last saw the group.
+    #[serde(skip)]
+    pub last_location: Option<Location>,
+    /// The enabled members that the group had when this daemon last saw it running.
+    #[serde(skip)]
+    pub last_members: Vec<String>,
+    /// True if there was an outage that offline nodes have not been informed of.
+    #[serde(skip)]
+    pub has_unreported_outage: bool,
+    /// True if this node knows better than its peers when the group was running.
+    #[serde(skip)]
+    pub has_correction: bool,
+    /// The kind of the last outage's cause, while its incident may still add to that cause.
+    #[serde(skip)]
+    pub cause_kind: Option<IncidentKind>,
+    /// The circumstances of the outage in progress, if it began without a quorum.
+    #[serde(skip)]
+    pub presumed: Option<PresumedOutage>,
+}
+
+/// The beginning of an outage that the nodes could not agree on. The group may have kept running on a silent node.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct PresumedOutage {
+    node: String,
+    /// The membership generation of that node.
+    generation: Option<u64>,
+    /// The index of the log.
+    applied: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Outage {
+    pub from_ms: u64,
+    /// The end of the outage; `None` while it is in progress.
+    pub to_ms: Option<u64>,
+    pub cause: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<FailoverView>,
+}
+
+/// The node on which a group is running, if any.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Location {
+    Node(String),
+    Nowhere,
+}
+
+impl Location {
+    /// Returns the location of a group, or `None` if its node is still `probing` it.
+    pub(super) fn of_group(group: &GroupView, probing: &BTreeSet<&str>) -> Option<Location> {
+        if let (RunState::Started, Some(node)) = (&group.state, &group.node) {
+            return Some(Location::Node(node.clone()));
+        }
+        (!probing.contains(&*group.id)).then_some(Location::Nowhere)
+    }
+}
+
+impl GroupHistory {
+    pub(super) fn new(since_ms: u64, location: Location, last_members: Vec<String>) -> GroupHistory {
+        GroupHistory { since_ms, last_location: Some(location), last_members, ..GroupHistory::default() }
+    }
+
+    /// Returns true if a group is starting only because members were added or enabled.
+    pub(super) fn is_only_growing(&self, group: &GroupView, status: &Status) -> bool {
+        let is_here = matches!(&self.last_location, Some(Location::Node(node)) if group.node.as_ref() == Some(node));
+        let keeps_old_members = || {
+            let old: BTreeSet<&String> = self.last_members.iter().collect();
+            let members = status.resources.iter().filter(|member| member.group == group.id);
+            // A new member other than an address restarts the later ones, which only their node sees.
+            let kept = members.take_while(|member| old.contains(&member.id) || member.gate.is_some());
+            kept.filter(|member| old.contains(&member.id) && member.state == RunState::Started).count() == old.len()
+        };
+        is_here && group.state == RunState::Starting && group.resources != self.last_members && keeps_old_members()
+    }
+
+    /// Stops tracking a clone instance that its clone does not currently need, and keeps its history. Returns true if
+    /// this ended an outage.
+    pub(super) fn suspend_tracking(&mut self, now_ms: u64) -> bool {
+        (self.last_location, self.cause_kind, self.presumed) = (None, None, None);
+        let open = self.outages.last_mut().filter(|outage| outage.to_ms.is_none());
+        open.map(|outage| outage.to_ms = Some(now_ms.max(outage.from_ms))).is_some()
+    }
+
+    /// Ends the outage that is in progress, or adds a new one if there is none. `node` is where this daemon last saw the
+    /// group running.
+    pub(super) fn record_outage(
+        &mut self,
+        (from_ms, to_ms): (u64, Option<u64>),
+        node: Option<String>,
+        incident: Option<&Incident>,
+        (group, status): (&GroupView, &Status),
+    ) {
+        if let Some(last) = self.outages.last_mut().filter(|last| last.to_ms.is_none()) {
+            last.to_ms = to_ms.map(|to| to.max(last.from_ms));
+            return;
+        }
+
+        let is_unshared = |node: &String| !status.quorum && (*node == status.local || group.state == RunState::Blocked);
+        self.presumed = node.clone().filter(is_unshared).map(|node| PresumedOutage {
+            generation: status.internal.generations.get(&node).copied(),
+            node,
+            applied: status.applied,
+        });
+        let is_decided = incident.is_some_and(|incident| incident.kind == IncidentKind::Decision);
+        self.cause_kind = (node.is_some() || is_decided).then_some(IncidentKind::Unknown);
+
+        let detection_ms = incident.filter(|_| node.is_some()).map_or(0, |incident| incident.detection_ms);
+        let up_since_ms = self.outages.last().and_then(|last| last.to_ms).unwrap_or(self.since_ms);
+        let from_ms = from_ms.saturating_sub(detection_ms).max(up_since_ms.min(from_ms));
+        let cause = match node {
+            Some(node) => incident.map_or_else(|| format!("it stopped running on {node}"), |it| it.cause.clone()),
+            None => UNOBSERVED_CAUSE.to_owned(),
+        };
+        self.outages.push(Outage { from_ms, to_ms, cause, failover: None });
+    }
+
+    /// Notes that the last outage has ended at an unknown time. A peer's report replaces that outage.
+    pub(super) fn mark_unobserved_end(&mut self) {
+        if let Some(outage) = self.outages.last_mut().filter(|outage| outage.cause != UNOBSERVED_CAUSE) {
+            outage.cause += "; it lasted longer, but this node did not see its end";
+        }
+    }
+
+    /// Settles a presumed outage after which the group is running on the same node, under the same daemon, and without an
+    /// interruption in the log. Only that node knows whether the group was down, so it reports its outage, and the others
+    /// delete theirs. Returns the start of a deleted outage.
+    pub(super) fn settle_presumed_outage(&mut self, logged: Option<&Incident>, status: &Status) -> Option<u64> {
+        let Some(Location::Node(node)) = &self.last_location else { return None };
+        let presumed = self.presumed.take().filter(|presumed| {
+            presumed.node == *node
+                && presumed.generation.as_ref() == status.internal.generations.get(node)
+                && logged.is_none_or(|incident| incident.ended_at.is_some_and(|index| index <= presumed.applied))
+        })?;
+        if presumed.node == status.local {
+            self.has_correction = true;
+            return None;
+        }
+        (self.cause_kind, self.has_unreported_outage) = (None, false);
+        self.outages.pop().map(|outage| outage.from_ms)
+    }
+
+    /// Copies the cause of the last outage from its incident. Returns true if the outage has changed.
+    pub(super) fn follow_incident(&mut self, incident: Option<&Incident>) -> bool {
+        let (Some(kind), Some(outage)) = (&mut self.cause_kind, self.outages.last_mut()) else { return false };
+        let before = outage.clone();
+        if let Some(incident) = incident.filter(|incident| incident.kind >= (*kind).max(IncidentKind::Decision)) {
+            (*kind, outage.cause) = (incident.kind, incident.cause.clone());
+            if let (IncidentKind::Fault, Some(Location::Node(to))) = (incident.kind, &self.last_location) {
+                outage.failover =
+                    (incident.node != *to).then(|| FailoverView { from: incident.node.clone(), to: to.clone() });
+            }
+        }
+        self.cause_kind.take_if(|_| outage.to_ms.is_some());
+        *outage != before
+    }
+
+    pub(super) fn view(&self, group: &str, now_ms: u64) -> AvailabilityView {
+        let uptime_ratio = |days: u64| {
+            let from_ms = now_ms.saturating_sub(days * DAY_MS).max(self.since_ms);
+            let down_ms: u64 = self.outages.iter().map(|outage| outage.overlap_ms(from_ms, now_ms)).sum();
+            let total_ms = now_ms.saturating_sub(from_ms).max(1);
+            1.0 - down_ms.min(total_ms) as f64 / total_ms as f64
+        };
+
+        let to_view = |outage: &Outage| OutageView {
+            from_ms: outage.from_ms,
+            took_ms: outage.to_ms.map(|to| to.saturating_sub(outage.from_ms)),
+            cause: match outage.cause.as_str() {
+                UNOBSERVED_CAUSE => format!("{UNOBSERVED_CAUSE}, so the duration is an estimate"),
+                cause => cause.to_owned(),
+            },
+            failover: outage.failover.clone(),
+        };
+        AvailabilityView {
+            group: group.to_owned(),
+            since_ms: self.since_ms,
+            day: uptime_ratio(1),
+            month: uptime_ratio(30),
+            year: uptime_ratio(365),
+            outages: self.outages.iter().rev().take(MAX_REPORTED_OUTAGES).map(to_view).collect(),
+        }
+    }
+
+    /// Deletes expired outages, and the shortest earlier outage if there are too many.
+    pub(super) fn prune_outages(&mut self, now_ms: u64) {
+        self.outages.retain(|outage| outage.to_ms.is_none_or(|to| now_ms.saturating_sub(to) < RETENTION_MS));
+        if self.outages.len() > MAX_OUTAGES {
+            let length = |outage: &Outage| outage.overlap_ms(0, now_ms);
+            let shortest = (0..self.outages.len() - 1).min_by_key(|index| length(&self.outages[*index]));
+            shortest.map(|index| self.outages.remove(index));
+        }
+    }
+}
+
+impl Outage {
+    /// Returns how many milliseconds of this outage lie between `from_ms` and `now_ms`.
+    fn overlap_ms(&self, from_ms: u64, now_ms: u64) -> u64 {
+        self.to_ms.unwrap_or(now_ms).min(now_ms).saturating_sub(self.from_ms.max(from_ms))
+    }
+}
