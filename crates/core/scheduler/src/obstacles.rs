@@ -382,7 +382,7 @@ fn standby_failure(state: &ClusterState, view: &LiveView, name: &NodeName) -> Op
     let ((id, ..), failure) = node_failures
         .find(|((id, _, action), _)| view.model.failure_policy.failure_response(id, *action) == OnFail::Standby)?;
     Some(format!(
-        "reported a failure of {id}{} and is in standby (on_fail standby) until `hearth clear {id}`",
+        "reported a failure of {id}{} and is in standby (on_fail standby) until that failure expires or is cleared",
         failure_suffix(&failure.message)
     ))
 }

@@ -142,6 +142,9 @@ impl Cluster {
 
         let port = self.heartbeat_port();
         let observation = match self.last_heard_at(peer) {
+            Some(_) if self.members.peer(peer).is_some_and(|peer| peer.is_receiving()) => {
+                format!("the heartbeats of {peer} arrive, but {peer} does not receive this node's: port {port} is")
+            }
             Some(_) => {
                 format!(
                     "{peer} still answers for its addresses{evidence} and its heartbeats do not arrive: port {port} is"

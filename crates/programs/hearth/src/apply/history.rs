@@ -54,6 +54,9 @@ fn version_table(versions: &[ConfigVersion], style: &OutputStyle) -> String {
         let is_saved = version.kind == VersionKind::Saved && version.comment == hearth_runtime::UNRECORDED_COMMENT;
         let author = if is_saved {
             format!("(saved from {})", version.node)
+        } else if version.by == "hearthd" {
+            // The node of an automatic revert is the one that wrote the restored files.
+            version.by.clone()
         } else {
             format!("{}@{}", version.by, version.node)
         };

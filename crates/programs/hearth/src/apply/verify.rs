@@ -5,7 +5,7 @@ use super::cluster::ClusterClient;
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::CliError;
 use crate::output::write_stdout;
-use hearth_api::{GroupHealth, GroupView, LinkState, LinkView, RunState, Status};
+use hearth_api::{GroupHealth, GroupView, LinkState, RunState, Status};
 use hearth_display::sanitize;
 use hearth_runtime::poll_until_ok;
 use std::collections::BTreeSet;
@@ -33,6 +33,12 @@ fn present_summary(status: &Status) -> String {
     present.unwrap_or(&status.summary).trim_end().to_owned()
 }
 
+/// Returns the node and the name of each heartbeat link that is down.
+fn dead_links(status: &Status) -> BTreeSet<(&str, &str)> {
+    let links = status.nodes.iter().flat_map(|node| node.links.iter().map(move |link| (node, link)));
+    links.filter(|(_, link)| link.state == LinkState::Dead).map(|(node, link)| (&*node.name, &*link.name)).collect()
+}
+
 /// The state of the resources after a change.
 pub(crate) struct ChangeOutcome {
     /// The first line of the status.
@@ -53,11 +59,9 @@ impl<'a> ChangeObserver<'a> {
         })
     }
 
-    /// Returns true if a heartbeat path that the change has added is not up yet.
+    /// Returns true if a heartbeat path that the change has added or edited is not up yet.
     fn has_new_dead_link(&self, status: &Status) -> bool {
-        let old_links = || self.status_before.nodes.iter().flat_map(|node| &node.links);
-        let is_new = |link: &LinkView| old_links().all(|old| old.name != link.name);
-        status.nodes.iter().flat_map(|node| &node.links).any(|link| link.state == LinkState::Dead && is_new(link))
+        !dead_links(status).is_subset(&dead_links(&self.status_before))
     }
 
     /// Waits until the cluster has kept or reverted the change. If `planned` is given, also waits for the planned

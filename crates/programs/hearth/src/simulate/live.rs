@@ -37,7 +37,8 @@ pub(super) fn query_why_not(socket: &Path, options: &WhyNotOptions, style: &Outp
     let width = explanation.nodes.iter().map(|candidate| candidate.node.len()).max().unwrap_or(0);
     for PlacementCandidate { node, chosen, reason, score } in &explanation.nodes {
         let detail = score.as_ref().map_or_else(|| reason.clone(), |score| format_score(score, file.as_ref()));
-        page.push(&format!(" {} {node:<width$} {detail}", if *chosen { "*" } else { " " })).end_line();
+        let node = if score.is_some() { format!("{node:<width$}") } else { format!("{node}:") };
+        page.push(&format!(" {} {node} {detail}", if *chosen { "*" } else { " " })).end_line();
     }
 
     if target.chosen || explanation.nodes.iter().all(|candidate| !candidate.chosen) {

@@ -211,10 +211,7 @@ async fn stop_with_retries(
         if attempts >= MAX_STOP_ATTEMPTS || operation.source.actions == ActionSupport::None || remaining <= backoff * 2
         {
             let tried = if attempts == 1 { "once".to_string() } else { format!("{attempts} times") };
-            return Ok(StopActionResult::Failed(format!(
-                "stop was tried {tried} within {}: {why}",
-                format_duration(operation.request.timeout)
-            )));
+            return Ok(StopActionResult::Failed(format!("stop was tried {tried}: {why}")));
         }
 
         let mut cancelled = cancel.clone();
