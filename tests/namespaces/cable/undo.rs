@@ -169,3 +169,20 @@ fn a_wrong_key_on_disk_degrades_the_health() {
     edit_config(&testbed, "b", "authkeys", |_| original.clone());
     testbed.wait_for_status("a", "the warning ends", |status| status.health == "ok");
 }
+
+/// Harm: the probe of an edited address finds the old one, whose stop then removes it while the status calls it started.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn an_address_that_leaves_its_virtual_mac_is_started_again() {
+    let script = "#!/bin/sh\ncase $1 in start) touch /run/db ;; stop) sleep 0.3; rm -f /run/db ;;\n\
+                  *) [ -e /run/db ] && echo running && exit; echo stopped; exit 3 ;; esac\n";
+    let old = "VirtualMAC::vmac0::eth0::00:00:5e:00:01:30 10.77.0.50/24/vmac0";
+    let (haresources, scripts) = (format!("a name::shop {old} db\n"), vec![("db".into(), script.into())]);
+    let testbed =
+        Testbed::new_pair(ConfigFiles { haresources, scripts, ..ConfigFiles::default() }, ECHO_PORT).start_all();
+
+    edit_config(&testbed, "a", "haresources", |text| text.replace(old, "10.77.0.50/24/eth0"));
+    run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    testbed.wait_until_served_by("a", now());
+    assert_eq!(testbed.cluster.status("a").unwrap().failures, []);
+}

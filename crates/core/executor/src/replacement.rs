@@ -107,8 +107,8 @@ impl Executor {
         self.orphans().into_iter().filter(|resource| self.counts_as_active(&resource.spec.id))
     }
 
-    /// Returns the resources among `removed` that are the same service as `resource`, or have its agent, device or mount point. A
-    /// probe could mistake them for `resource` itself.
+    /// Returns the resources among `removed` that are the same service as `resource`, or have its agent, address, device or mount
+    /// point. A probe could mistake them for `resource` itself.
     pub(crate) fn lookalikes<'a>(
         &self,
         resource: &LocalResource,
@@ -117,7 +117,7 @@ impl Executor {
         let recloned = self.id_after_clone_conversion(&resource.spec);
         let is_lookalike = |old: &&LocalResource| match resource.spec.kind {
             _ if recloned.as_ref() == Some(&old.spec.id) => true,
-            _ if !resource.in_model || resource.is_address() => false,
+            _ if !resource.in_model => false,
             ResourceKind::Script => resource.is_replacement && old.spec.agent == resource.spec.agent,
             _ => !old.spec.exclusive_objects.is_disjoint(&resource.spec.exclusive_objects),
         };
