@@ -114,14 +114,15 @@ pub(super) fn override_outcome(
     }
     let alive = alive();
     let plan = Some(hearth_scheduler::plan(state, &alive)).filter(|plan| plan.actions.is_empty())?;
+    let label = |group: &GroupSpec| cluster.config().group_label(&group.id).to_owned();
     let explain =
-        |group: &GroupSpec| format!("{} is not running: {}", group.id, explain_group_state(state, &plan, group));
+        |group: &GroupSpec| format!("{} is not running: {}", label(group), explain_group_state(state, &plan, group));
     let (group, reason) = match unfinished {
         Some(group) if !matches!(change, Override::Enable(_)) => {
-            (group, format!("{} has not stopped: {}", group.id, explain_group_state(state, &plan, group)))
+            (group, format!("{} has not stopped: {}", label(group), explain_group_state(state, &plan, group)))
         }
         None if matches!(change, Override::Standby(_)) => {
-            if let Some(reason) = describe_harm(state, &alive, &plan, down()).filter(|_| undo.is_some()) {
+            if let Some(reason) = describe_harm(cluster, state, &alive, &plan, down()).filter(|_| undo.is_some()) {
                 *undo = Some(Undo::Because(reason));
                 return None;
             }
@@ -131,20 +132,26 @@ pub(super) fn override_outcome(
         _ => unfinished.or_else(|| down().next()).map(|group| (group, explain(group)))?,
     };
     let effect = if matches!(undo, Some(Undo::Because(_))) { "was undone" } else { "remains in effect" };
-    Some(Reply::Failed { reason, help: Some(format!("the command {effect}; see `hearth why {}`", group.id)) })
+    Some(Reply::Failed { reason, help: Some(format!("the command {effect}; see `hearth why {}`", label(group))) })
 }
 
-/// Returns why a fault keeps one of these groups down. A group that the configuration allows on no other node is expected to stop.
+/// Returns why one of these groups is down, if a fault is the cause, or a drain of the last other node that overlapped this one.
+/// A group that the configuration allows on no other node is expected to stop.
 fn describe_harm<'a>(
+    cluster: &Cluster,
     state: &ClusterState,
     alive: &LiveView,
     plan: &Plan,
     mut down: impl Iterator<Item = &'a GroupSpec>,
 ) -> Option<String> {
+    let is_unusable = |node| state.overrides.standby.contains_key(node) || state.model.is_witness(node);
+    let are_all_drained = state.node_order.iter().all(is_unusable);
     down.find_map(|group| {
         let has_fault = state.node_order.iter().any(|node| hearth_scheduler::has_fault(state, alive, group, node));
-        let reason = || format!("{} is not running: {}", group.id, explain_group_state(state, plan, group));
-        has_fault.then(|| describe_failed_start(state, group, &CommandGoal::Applied).unwrap_or_else(reason))
+        let label = cluster.config().group_label(&group.id);
+        let reason = || format!("{label} is not running: {}", explain_group_state(state, plan, group));
+        (has_fault || are_all_drained)
+            .then(|| describe_failed_start(state, group, &CommandGoal::Applied).unwrap_or_else(reason))
     })
 }
 

@@ -164,6 +164,16 @@ fn a_start_or_stop_that_fails_is_reported() {
     assert!(cluster.is_running(A, "db"));
 }
 
+/// Harm: a parallel ssh command drains both nodes, each counts on the other, and everything stays down.
+#[test]
+fn simultaneous_drains_of_both_nodes_leave_the_group_running() {
+    let mut cluster = start_pair();
+    let tokens = [(A, "a"), (B, "b")].map(|(node, name)| cluster.request(node, standby_request(name, true)));
+    cluster.run(ms(3000));
+    assert!(cluster.owner().is_some(), "{}", cluster.report());
+    assert!(tokens.iter().any(|token| matches!(cluster.reply_for(*token), Some(Reply::Failed { .. }))));
+}
+
 #[test]
 fn a_move_reports_the_disabled_part_of_its_group() {
     let mut cluster = start_pair();
