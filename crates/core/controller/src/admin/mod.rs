@@ -294,7 +294,7 @@ pub(crate) fn move_request(
     let MoveSpec { mut groups, to, away_from } = moves;
     if groups.is_empty() {
         let text = match away_from {
-            Some(from) => format!("Nothing to do: {from} is not running any of the requested groups."),
+            Some(from) => format!("Nothing to do: {from} is not running any requested group that can move."),
             None => "Nothing to do: no other node is running any of the requested groups.".to_owned(),
         };
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });

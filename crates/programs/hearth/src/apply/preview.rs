@@ -95,15 +95,15 @@ pub(super) fn kept_difference_notes(review: &ChangeReview) -> Vec<String> {
     nodes.into_iter().map(note).chain(kept_line_notes(&review.files)).collect()
 }
 
-/// Returns the warnings of all nodes, without those that an earlier node has too, possibly on another line.
+/// Returns the warnings of all nodes, without those that an earlier node has too, possibly on another line. The first check is the
+/// local one, and the warnings of the others name their node.
 fn distinct_warnings(checks: &[(String, FileCheck)]) -> Vec<String> {
-    let mut warnings: Vec<String> = Vec::new();
-    for (_, check) in checks {
-        let is_new = |new: &&String| warnings.iter().all(|earlier| earlier.lines().next() != new.lines().next());
-        let new: Vec<String> = check.warnings.iter().filter(is_new).cloned().collect();
-        warnings.extend(new);
+    let (mut warnings, mut titles) = (Vec::new(), BTreeSet::new());
+    for (index, (node, check)) in checks.iter().enumerate() {
+        let new = check.warnings.iter().filter(|warning| !titles.contains(&warning.lines().next()));
+        warnings.extend(new.map(|warning| if index == 0 { warning.clone() } else { format!("On {node}:\n{warning}") }));
+        titles.extend(check.warnings.iter().map(|warning| warning.lines().next()));
     }
-    warnings.sort();
     warnings
 }
 

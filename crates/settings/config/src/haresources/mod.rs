@@ -372,8 +372,9 @@ impl<'a> ResourceReader<'a> {
                 let names = self.environment.scripts();
                 let same_provider =
                     names.iter().filter_map(|name| name.rsplit_once(':').filter(|name| name.0 == provider));
-                let suggestion =
-                    closest_match(agent.rsplit(':').next().unwrap_or(agent), same_provider.map(|(_, kind)| kind));
+                let native = NATIVE_AGENTS.iter().copied().filter(|_| provider == "ocf:heartbeat");
+                let kinds = same_provider.map(|(_, kind)| kind).chain(native);
+                let suggestion = closest_match(agent.rsplit(':').next().unwrap_or(agent), kinds);
                 let suggestion = suggestion.map(|kind| format!("{provider}:{kind}"));
                 self.report.push(diagnostic.help(help).suggest_closest(agent, suggestion.iter().map(String::as_str)));
             }
