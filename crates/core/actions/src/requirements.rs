@@ -304,10 +304,16 @@ impl Solver<'_> {
             self.slots[*other].instance.is_active()
                 || (*other < slot && self.is_possible(ActionRef { slot: *other, action: Action::Start }))
         });
-        let mut leaving: Vec<usize> = slots()
-            .filter(|other| self.slots[*other].stop.is_some() && !self.slots[*other].instance.is_wanted)
-            .collect();
-        leaving.sort_by_key(|other| !self.is_possible(ActionRef { slot: *other, action: Action::Stop }));
+        // An instance that the planner may not withdraw keeps its place, even if the placement has given that to another node.
+        let may_be_replaced = |other: &usize| {
+            let Slot { instance, stop, .. } = &self.slots[*other];
+            let is_fixed = matches!(instance.control, Control::Unmanaged | Control::Pinned);
+            (stop.is_some() && !instance.is_wanted) || (instance.is_active() && is_fixed)
+        };
+        let mut leaving: Vec<usize> = slots().filter(may_be_replaced).collect();
+        leaving.sort_by_key(|other| {
+            (self.slots[*other].instance.is_wanted, !self.is_possible(ActionRef { slot: *other, action: Action::Stop }))
+        });
         leaving.truncate((occupying.count() + 1).saturating_sub(limit));
         leaving
     }
