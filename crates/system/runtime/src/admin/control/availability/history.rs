@@ -86,7 +86,7 @@ impl GroupHistory {
         GroupHistory { since_ms, last_location: Some(location), last_members, ..GroupHistory::default() }
     }
 
-    /// Returns true if a group is starting only because members were added or enabled.
+    /// Returns true if a group is incomplete only because members were added or enabled.
     pub(super) fn is_only_growing(&self, group: &GroupView, status: &Status) -> bool {
         let is_here = matches!(&self.last_location, Some(Location::Node(node)) if group.node.as_ref() == Some(node));
         let keeps_old_members = || {
@@ -96,7 +96,10 @@ impl GroupHistory {
             let kept = members.take_while(|member| old.contains(&member.id) || member.gate.is_some());
             kept.filter(|member| old.contains(&member.id) && member.state == RunState::Started).count() == old.len()
         };
-        is_here && group.state == RunState::Starting && group.resources != self.last_members && keeps_old_members()
+        is_here
+            && matches!(group.state, RunState::Starting | RunState::Stopped)
+            && group.resources != self.last_members
+            && keeps_old_members()
     }
 
     /// Stops tracking a clone instance that its clone does not currently need, and keeps its history. Returns true if

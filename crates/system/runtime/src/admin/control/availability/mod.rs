@@ -189,6 +189,9 @@ pub(crate) struct Availability {
     /// The index of the log in the previous status.
     #[serde(skip)]
     applied: u64,
+    /// The membership generations in the previous status.
+    #[serde(skip)]
+    generations: BTreeMap<String, u64>,
     /// The groups as of the last change of the configuration.
     #[serde(skip)]
     configured_groups: Vec<GroupView>,
@@ -345,6 +348,7 @@ impl Availability {
         }
         self.all_online_since_ms = self.all_online_since_ms.or(Some(now_ms)).filter(|_| !is_any_node_offline);
         self.seen_ms = now_ms;
+        self.share_with_restarted_peers(status, has_resumed);
         self.merge_recent_reports(status) || changed
     }
 

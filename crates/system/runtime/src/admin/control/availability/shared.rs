@@ -11,6 +11,8 @@ const ATTRIBUTE_SET: &str = "hearth-outages";
 /// The time in milliseconds by which a reported outage may begin before this node's last observation. A peer dates an
 /// outage from the last heartbeat that it received, which can be that much earlier.
 const START_TOLERANCE_MS: u64 = 5000;
+/// The time in milliseconds before the return of a peer's daemon in which an outage may have ended without its knowledge.
+const RESTART_WINDOW_MS: u64 = 10_000;
 /// The maximum length of an attribute value.
 const MAX_ATTRIBUTE_LEN: usize = 1000;
 /// The maximum number of characters of an outage's cause in an attribute value.
@@ -53,6 +55,24 @@ impl Availability {
             .into_iter()
             .map(|(name, value)| Request::Attribute { of: scope(), name, value, delay_ms: ATTRIBUTE_DELAY_MS })
             .collect()
+    }
+
+    /// Prepares a report of the latest outages if a peer's daemon was restarted. That daemon may not have saved their end, and
+    /// need not have been offline for them.
+    pub(super) fn share_with_restarted_peers(&mut self, status: &Status, has_resumed: bool) {
+        let previous = std::mem::replace(&mut self.generations, status.internal.generations.clone());
+        if has_resumed || previous == self.generations {
+            return;
+        }
+
+        let observed_since_ms = self.unobserved_period.map_or(0, |(_, end)| end);
+        let is_recent = |outage: &Outage| {
+            outage.from_ms > observed_since_ms
+                && outage.to_ms.is_none_or(|end| status.wall_ms.saturating_sub(end) < RESTART_WINDOW_MS)
+        };
+        for history in self.groups.values_mut() {
+            history.has_correction |= history.outages.last().is_some_and(is_recent);
+        }
     }
 
     /// Merges the outages that peers have reported for a period in which this node observed nothing, and the failovers from

@@ -421,10 +421,16 @@ fn a_new_member_causes_an_outage_only_if_an_old_one_restarts() {
         status.resources = members.iter().map(|it| serde_json::from_value(member(it)).unwrap()).collect();
         status
     };
-    for (new, old_member, outages) in [("ip", "started", 0), ("ip", "starting", 1), ("disk", "started", 1)] {
+    let cases = [
+        ("ip", "starting", "started", 0),
+        ("ip", "stopped", "started", 0),
+        ("ip", "starting", "starting", 1),
+        ("disk", "starting", "started", 1),
+    ];
+    for (new, state, old_member, outages) in cases {
         let mut availability = Availability::default();
         availability.observe(&status(0, "started", &[("nginx", "started")]));
-        availability.observe(&status(1, "starting", &[(new, "starting"), ("nginx", old_member)]));
+        availability.observe(&status(1, state, &[(new, state), ("nginx", old_member)]));
         availability.observe(&status(2, "started", &[(new, "started"), ("nginx", "started")]));
         assert_eq!(availability.views(START_MS + 3 * HOUR_MS)[0].outages.len(), outages, "{new} {old_member}");
     }
@@ -498,4 +504,21 @@ fn outage_includes_the_time_that_its_detection_has_taken() {
         availability.observe(&status);
     }
     assert_eq!(availability.views(START_MS + DAY_MS)[0].outages[0].took_ms, Some(HOUR_MS + 3600));
+}
+
+/// Harm: hearthd is killed at the end of a move, and that node shows the move as shorter than it was.
+#[test]
+fn a_restarted_peer_is_told_of_an_outage_that_has_just_ended() {
+    let status = |second, state, generation| {
+        let mut status = healthy_status(second, state, "web1");
+        status.internal.generations.insert("web1".into(), generation);
+        status
+    };
+    let mut peer = Availability::default();
+    for (second, state) in [(0, "started"), (10, "starting"), (11, "started")] {
+        peer.observe(&status(second, state, 1));
+    }
+    assert_eq!(peer.take_reports(&status(11, "started", 1)), []);
+    peer.observe(&status(12, "started", 2));
+    assert_eq!(peer.take_reports(&status(12, "started", 2)).len(), 1);
 }
