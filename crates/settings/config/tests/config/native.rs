@@ -139,6 +139,13 @@ fn parameter_values_are_preserved() {
 }
 
 #[test]
+fn a_misspelt_native_agent_has_a_fix_without_any_installed_agent() {
+    let diagnostics = parse_files("alpha ocf:heartbeat:IPadr2::ip=192.0.2.50", "").diagnostics;
+    let diagnostic = diagnostics.into_iter().find(|diagnostic| diagnostic.code == "unknown-script").unwrap();
+    assert_eq!(diagnostic.fix.as_deref(), Some("ocf:heartbeat:IPaddr2"));
+}
+
+#[test]
 fn a_fix_replaces_the_misspelt_type_and_nothing_else() {
     let text = "alpha ocf:heartbeat:Filesystem::fstype=ext44::device=/dev/vdb::directory=/data";
     let diagnostic =
