@@ -144,7 +144,7 @@ impl ReportContext<'_> {
                 || self.lease.is_isolated()
                 || self.lease.is_suspended(),
             generations: (state.into_iter().flat_map(|state| &state.nodes))
-                .map(|(name, node)| (name.to_string(), node.generation.0.into()))
+                .map(|(name, node)| (name.to_string(), node.generation.0))
                 .collect(),
             has_left: member.is_some_and(|node| node.member == hearth_cib::MemberState::Left),
             service: service_sentence,

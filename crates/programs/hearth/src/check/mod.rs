@@ -117,10 +117,7 @@ fn describe_config(
 
     let forecast = forecast::Forecast::new(config);
     page.push_line(Tone::Dim, &forecast.protection_summary());
-    page.push_line(
-        Tone::Dim,
-        "All predictions here assume a healthy cluster. `hearth status` shows the present risks.",
-    );
+    page.push_line(Tone::Dim, "All predictions here assume a healthy cluster. The status shows the present risks.");
 
     let system = files::LocalEnvironment::new(directory);
     // The files in another directory may be meant for another host, and only root can see every file.

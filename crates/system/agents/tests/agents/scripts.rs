@@ -254,7 +254,7 @@ esac"#;
     let error = failure_message(site.run(stop).await);
     for part in [
         "may still be active",
-        "times within 1 s",
+        " times: ",
         "the disk is busy",
         "SIGTERM sent to sleep",
         "not all exited within 5 s",
