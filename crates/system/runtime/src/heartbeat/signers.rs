@@ -31,8 +31,8 @@ impl PeerKeys {
         let describe = |(peer, (key, _)): (&NodeName, &(u8, Timestamp))| {
             format!(
                 "{peer} still signs with key {key}, which the new authkeys removes or changes, so its packets would be \
-                 refused and it would be declared dead; undo the edit and use `hearth key rotate`, or make {peer} sign \
-                 with another key that all nodes have before you remove key {key}"
+                 refused and it would be declared dead; undo the edit and use `hearth key rotate`, or set `auth` to \
+                 another key that all nodes have, reload {peer}, and then remove key {key}"
             )
         };
         affected.map(describe).collect()
