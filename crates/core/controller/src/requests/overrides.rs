@@ -135,7 +135,7 @@ pub(super) fn override_outcome(
     Some(Reply::Failed { reason, help: Some(format!("the command {effect}; see `hearth why {}`", label(group))) })
 }
 
-/// Returns why one of these groups is down, if a fault is the cause, or a drain of the last other node that overlapped this one.
+/// Returns why one of these groups is down, if a fault is the cause or if all nodes are now drained.
 /// A group that the configuration allows on no other node is expected to stop.
 fn describe_harm<'a>(
     cluster: &Cluster,

@@ -182,7 +182,7 @@ fn a_move_reports_the_disabled_part_of_its_group() {
     assert_reply(&mut cluster, takeover, "Done", "is running, because web is disabled");
 }
 
-/// Harm: at night, the operator examines the healthy node instead of the cables, or is told of an old failure.
+/// Harm: at night, the operator examines the healthy node instead of the cables, or reads about an old failure.
 #[test]
 fn an_unplugged_node_does_not_blame_its_peer() {
     let mut cluster = start_pair();

@@ -7,7 +7,7 @@ use hearth_api::{ChangeError, ConfigFiles};
 use hearth_types::{ConfigVersion, VersionKind};
 use std::collections::BTreeSet;
 
-/// The start of a rollback's comment. Only a step back ends with the number of the restored version.
+/// The start of a rollback's comment. The number of the restored version follows, and then a suffix if the operator has chosen it.
 const ROLLBACK_COMMENT_PREFIX: &str = "rollback to version ";
 
 /// Proposes the files of the version `number`, or else those from before the latest change that has not been undone.

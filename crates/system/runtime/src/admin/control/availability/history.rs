@@ -33,7 +33,7 @@ pub(super) struct GroupHistory {
     /// True if there was an outage that offline nodes have not been informed of.
     #[serde(skip)]
     pub has_unreported_outage: bool,
-    /// True if this node knows better than its peers when the group was running.
+    /// True if this node should report its outages although it is not the DC, because its peers have inaccurate ones.
     #[serde(skip)]
     pub has_correction: bool,
     /// The kind of the last outage's cause, while its incident may still add to that cause.

@@ -11,7 +11,7 @@ const ATTRIBUTE_SET: &str = "hearth-outages";
 /// The time in milliseconds by which a reported outage may begin before this node's last observation. A peer dates an
 /// outage from the last heartbeat that it received, which can be that much earlier.
 const START_TOLERANCE_MS: u64 = 5000;
-/// The time in milliseconds before the return of a peer's daemon in which an outage may have ended without its knowledge.
+/// The maximum age in milliseconds of an outage that is reported because a peer's daemon was restarted.
 const RESTART_WINDOW_MS: u64 = 10_000;
 /// The maximum length of an attribute value.
 const MAX_ATTRIBUTE_LEN: usize = 1000;
@@ -57,8 +57,8 @@ impl Availability {
             .collect()
     }
 
-    /// Prepares a report of the latest outages if a peer's daemon was restarted. That daemon may not have saved their end, and
-    /// need not have been offline for them.
+    /// Prepares a report of the latest outages if a peer's daemon was restarted. That daemon may have been killed before it
+    /// saved their end.
     pub(super) fn share_with_restarted_peers(&mut self, status: &Status, has_resumed: bool) {
         let previous = std::mem::replace(&mut self.generations, status.internal.generations.clone());
         if has_resumed || previous == self.generations {

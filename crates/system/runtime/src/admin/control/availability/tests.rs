@@ -508,7 +508,7 @@ fn outage_includes_the_time_that_its_detection_has_taken() {
 
 /// Harm: hearthd is killed at the end of a move, and that node shows the move as shorter than it was.
 #[test]
-fn a_restarted_peer_is_told_of_an_outage_that_has_just_ended() {
+fn a_recent_outage_is_reported_to_a_restarted_peer() {
     let status = |second, state, generation| {
         let mut status = healthy_status(second, state, "web1");
         status.internal.generations.insert("web1".into(), generation);
