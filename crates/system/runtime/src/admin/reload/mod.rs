@@ -1,5 +1,6 @@
 //! Reloads the configuration. The files are read in the background, and then either applied or refused as a whole.
 
+mod addresses;
 mod job;
 mod preflight;
 mod trial;

@@ -1,5 +1,6 @@
 //! Finds the parts of a new configuration that cannot work on this node, before it is loaded.
 
+use super::addresses::find_unusable_addresses;
 use crate::config::files::LocalEnvironment;
 use crate::resources::readiness::drivers::{find_unready_resources, missing_agents};
 use hearth_config::{Config, Environment, HeartbeatPath};
@@ -27,8 +28,8 @@ pub(super) fn unstartable_resources(config: &Config, system: &LocalEnvironment) 
     unstartable
 }
 
-/// Runs the drivers' tests for the resources that `new` adds or changes, unless they name a file of `copies`, which is not
-/// installed yet.
+/// Tests the resources that `new` adds or changes, unless they name a file of `copies`, which is not installed yet. Returns the
+/// reason for each that would not work.
 pub(super) fn unready_resources(
     old: &Config,
     new: &Config,
@@ -41,7 +42,10 @@ pub(super) fn unready_resources(
         let mut names = copies.iter().filter_map(|path| path.rsplit('/').next());
         names.any(|name| spec.args.iter().chain([&spec.agent]).any(|word| word.ends_with(name)))
     };
-    find_unready_resources(new, system, |spec| old_specs.get(&spec.id) != new_specs.get(&spec.id) && !awaits_copy(spec))
+    let is_changed = |spec: &ResourceSpec| old_specs.get(&spec.id) != new_specs.get(&spec.id);
+    let mut unready = find_unready_resources(new, system, |spec| is_changed(spec) && !awaits_copy(spec));
+    unready.extend(find_unusable_addresses(old, new, is_changed));
+    unready
 }
 
 /// Returns an error message if the new configuration removes an existing heartbeat interface and also names one that
