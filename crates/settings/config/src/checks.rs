@@ -232,6 +232,9 @@ fn concerns_heartbeat_path(diagnostic: &Diagnostic) -> bool {
     misspelt || matches!(diagnostic.code, "bad-ucast" | "bad-mcast" | "unresolvable" | "bad-value")
 }
 
+/// The longest deadtime that may follow from `keepalive` without a warning.
+const LONGEST_DERIVED_DEADTIME: Duration = Duration::from_secs(120);
+
 /// Computes the timing settings from the configured values and the defaults, and checks that they are consistent.
 fn resolve_timing(file: &mut HaCf, report: &mut Report) {
     let configured = |name: &str| file.durations.get(name).map(|(value, _)| *value);
@@ -258,6 +261,12 @@ fn resolve_timing(file: &mut HaCf, report: &mut Report) {
                 diagnostic.help("a node must miss several heartbeats before it is declared dead; no action is needed"),
             );
         }
+    }
+
+    if deadtime.is_none() && d > LONGEST_DERIVED_DEADTIME {
+        let title = format!("keepalive {k:?} implies a deadtime of {d:?}, so a failover would take that long");
+        report
+            .push(warning("long-keepalive", span.clone(), title).help("for milliseconds, write `ms` after the number"));
     }
 
     let timing = &mut file.cluster.timing;

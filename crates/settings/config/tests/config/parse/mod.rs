@@ -129,6 +129,7 @@ fn each_mistake_has_its_diagnostic_code() {
         ("keepalive", "", KEYS, "empty-value"),
         ("deadtime 3\ndeadtime 4", "", KEYS, "duplicate-directive"),
         ("keepalive 2\ndeadtime 3", "", KEYS, "deadtime-too-short"),
+        ("keepalive 200", "", KEYS, "long-keepalive"),
         ("deadtime 40ms", "", KEYS, "lease-too-short"),
         ("deadtime 100ms", "", KEYS, "short-deadtime"),
         ("bcast eth1", "", KEYS, "unknown-interface"),
