@@ -176,7 +176,7 @@ pub(crate) fn send_test_alert(cx: &mut Context<'_>, token: u64, by: &str) {
     let (cluster, now) = (cx.cluster, cx.now);
     if !has_alert_scripts(cluster) {
         let help =
-            "add `alert /PATH/OF/A/SCRIPT [RECIPIENT...]` or `alert MailTo ADDRESS` to ha.cf, then run `hearth reload`";
+            "add `alert /PATH/OF/A/SCRIPT [RECIPIENT...]` or `alert MailTo ADDRESS` to ha.cf, then run `hearth apply`";
         let reason = "ha.cf of this node has no `alert` line: nobody is notified".to_owned();
         return cx.fx.reply(token, refused(reason, Some(help), false), false);
     }

@@ -11,6 +11,7 @@ use clap::Args;
 use hearth_api::{GroupView, Health, LinkState, Status};
 use hearth_display::{sanitize, shell_quote};
 use hearth_runtime::{NetworkSnapshot, TrafficBlock, looks_like_virtual_ip};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -132,8 +133,8 @@ impl CableDrill {
     pub(super) fn describe_step(&self) -> String {
         let CableDrill { node, interface, duration } = self;
         format!(
-            " Then {} on {} will be disconnected for {} s. Clients that use it will wait until the group has moved or \
-             that time is over. The kernel restores {0} by itself, even if this command is interrupted.",
+            " Then {} on {} will be disconnected for {} s. The clients of every group that uses it will wait until that group \
+             has moved or that time is over. The kernel restores {0} by itself, even if this command is interrupted.",
             sanitize(interface),
             sanitize(node.name()),
             duration.as_secs()
@@ -147,6 +148,7 @@ impl Drill<'_> {
     pub(super) fn disconnect_cable(&self, cable: &CableDrill) -> Vec<StepOutcome> {
         let (node, mut owner) = (cable.node.name(), None);
         let text = format!("{} on {node} disconnected for {} s", cable.interface, cable.duration.as_secs());
+        let groups_before = self.groups_on(node);
         let mut outcome = self.run_step("cable", &text, || {
             self.require_open_window()?;
             if self.current_owner().as_deref() != Some(node) {
@@ -170,7 +172,21 @@ impl Drill<'_> {
                 "{node} did not detect the fault: that needs a `ping` line in ha.cf, and --seconds longer than deadping"
             ));
         }
-        self.move_back_after(outcome, "reconnected and moved back")
+
+        let mut outcomes = self.move_back_after(outcome, "reconnected and moved back");
+        let mut moved = &groups_before - &self.groups_on(node);
+        moved.remove(self.group.label());
+        if let Some(last) = outcomes.last_mut().filter(|_| !moved.is_empty()) {
+            let note = format!("also moved, and not back on {node}: {}", sanitize(&Vec::from_iter(moved).join(", ")));
+            last.note = Some(last.note.take().map_or_else(|| note.clone(), |earlier| format!("{earlier}; {note}")));
+        }
+        outcomes
+    }
+
+    /// Returns the names of the groups that have `node` as their owner.
+    fn groups_on(&self, node: &str) -> BTreeSet<String> {
+        let groups = fetch_status(self.socket, RESPONSE_TIMEOUT).into_iter().flat_map(|status| status.groups);
+        groups.filter(|group| group.node.as_deref() == Some(node)).map(|group| group.label().to_owned()).collect()
     }
 
     pub(super) fn wait_until_healthy(&self) -> anyhow::Result<()> {

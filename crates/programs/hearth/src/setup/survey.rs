@@ -80,9 +80,11 @@ pub(super) fn survey_node(host: &SshHost, names: &[String], replace: bool) -> Re
     }
     if has_fact("running yes") {
         let error = CliError::new(Exit::Error, format!("hearthd is already running on {host}"));
-        return Err(
-            error.help(format!("to see its status: hearth --node {} status", shell_quote(host.as_ref()).display()))
-        );
+        let command = format!("hearth --node {}", shell_quote(host.as_ref()).display());
+        return Err(error.help(match replace {
+            true => format!("to stop its cluster and all services: {command} stop --all"),
+            false => format!("to see its status: {command} status"),
+        }));
     }
     if has_fact("configured yes") && !replace {
         let error = CliError::new(Exit::Error, format!("{host} has a configuration in /etc/ha.d already"));
