@@ -21,6 +21,7 @@ use crate::Executor;
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::local::{DirtyReason, LocalResource, ResourcePhase};
 use crate::order::OrderBlocker;
+use crate::outbox::local_member;
 
 impl Executor {
     /// Returns true if a resource is being restarted in place, and the cluster's wire version supports reporting that.
@@ -75,6 +76,16 @@ impl Executor {
         });
         ((is_verified || is_awaited) && self.is_restarting(resource, evaluation))
             || self.restart_concerns_peers(resource, evaluation)
+    }
+
+    /// Returns true if a new daemon has found a resource of haresources stopped. After a reboot within `deadtime`, the resource
+    /// starts under its old assignment, and the other nodes would otherwise show it as running during that start.
+    pub(crate) fn should_report_reboot(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> bool {
+        let member = self.cluster_state.as_ref().and_then(|state| local_member(state, &self.local, self.incarnation));
+        resource.state == ResourcePhase::Stopped
+            && member.is_some_and(|node| !node.has_probed)
+            && self.graph.edges(&resource.spec).is_none()
+            && self.is_restarting(resource, evaluation)
     }
 
     /// Returns true if a resource is stopping, and other nodes must no longer count it as started. The planner may assign

@@ -79,6 +79,9 @@ pub struct PeerView {
     /// The arrival time of the last packet before the peer was declared dead.
     #[serde(rename = "silent_from")]
     pub(crate) last_received_before_death: Timestamp,
+    /// The arrival time of the last packet from the previous incarnation, if this node has seen one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_received_before_restart: Option<Timestamp>,
     /// The time at which the contact became one-way, and whether that has been reported.
     #[serde(rename = "one_way")]
     pub(crate) one_way_since: Option<(Timestamp, bool)>,
@@ -165,6 +168,7 @@ impl PeerView {
             last_received_at: Timestamp::ZERO,
             alive_since: Timestamp::ZERO,
             last_received_before_death: Timestamp::ZERO,
+            last_received_before_restart: None,
             one_way_since: None,
             received_by_peer_at: Timestamp::ZERO,
             newest_message: MessageNumber(0),
@@ -318,6 +322,7 @@ impl PeerView {
     /// Makes `new` the current incarnation, and returns the previous one.
     pub(crate) fn replace_incarnation(&mut self, new: Incarnation) -> Option<Incarnation> {
         let old = self.incarnation.replace(new);
+        self.last_received_before_restart = old.map(|_| self.last_received_at);
         self.replaced_incarnations.retain(|replaced| *replaced != new);
         self.candidate = None;
         self.fallback = None;

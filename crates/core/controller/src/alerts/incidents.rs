@@ -7,7 +7,7 @@ use hearth_cib::{ClusterState, Entry, MemberState, Report, ReportKind};
 use hearth_model::graph::NodeCheck;
 use hearth_scheduler::reason::render_reason;
 use hearth_types::output::summarize_failure;
-use hearth_types::{AssignmentId, GroupId, GroupSpec, NodeName, OpAction, ResourceId};
+use hearth_types::{AssignmentId, GroupId, GroupSpec, NodeName, OpAction, ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -23,6 +23,8 @@ pub(crate) enum Interruption<'a> {
     Failure(&'a ResourceId, OpAction, &'a str),
     /// The cluster has declared the node lost.
     NodeLoss,
+    /// A new daemon has found a member stopped, this long after the last heartbeat of the previous daemon.
+    Restart(Duration),
     /// The group is not running, and only the state of its node may show why.
     Other,
 }
@@ -43,12 +45,18 @@ impl<'a> Interruption<'a> {
 }
 
 /// Records the interruptions that an applied entry shows. `owners` must not include that entry yet.
-pub(crate) fn record_interruptions(incidents: &mut Incidents, cluster: &Cluster, owners: &Owners, entry: &Entry) {
+pub(crate) fn record_interruptions(
+    incidents: &mut Incidents,
+    cluster: &Cluster,
+    owners: &Owners,
+    entry: &Entry,
+    now: Timestamp,
+) {
     let Some(state) = cluster.cluster_state() else { return };
     let owner = |group| owners.get(group).map(|(node, _)| node);
     match entry {
         Entry::Batch(entries) => {
-            entries.iter().for_each(|entry| record_interruptions(incidents, cluster, owners, entry))
+            entries.iter().for_each(|entry| record_interruptions(incidents, cluster, owners, entry, now))
         }
         Entry::Assign { group, node, .. } if owner(group) == Some(node) => {}
         Entry::Unassign { group, reason }
@@ -67,15 +75,22 @@ pub(crate) fn record_interruptions(incidents: &mut Incidents, cluster: &Cluster,
         Entry::Report(Report { node, resource, kind, .. }) => {
             let Some((group, _)) = state.model.resource(resource) else { return };
             incidents.recheck(&group.id);
-            if let Some(interruption) =
-                Interruption::from_report(resource, kind).filter(|_| owner(&group.id) == Some(node))
-            {
+            let is_restart = matches!(kind, ReportKind::Stale | ReportKind::NotRunning)
+                && incidents.probing_nodes.contains(node)
+                && incidents.ongoing(&group.id).is_none();
+            let last_heartbeat_at = || cluster.members().peer(node)?.last_received_before_restart;
+            let restart = is_restart.then(|| Interruption::Restart(now.since(last_heartbeat_at().unwrap_or(now))));
+            let interruption = restart.or_else(|| Interruption::from_report(resource, kind));
+            if let Some(interruption) = interruption.filter(|_| owner(&group.id) == Some(node)) {
                 record(incidents, cluster, &group.id, node, interruption);
             }
         }
-        Entry::Configure { .. } | Entry::Override { .. } | Entry::Admit { .. } | Entry::Renew { .. } => {
-            incidents.recheck_all()
+        Entry::Admit { node, .. } => {
+            incidents.probing_nodes.insert(node.clone());
+            incidents.recheck_all();
         }
+        Entry::Probed { node, .. } => _ = incidents.probing_nodes.remove(node),
+        Entry::Configure { .. } | Entry::Override { .. } | Entry::Renew { .. } => incidents.recheck_all(),
         _ => {}
     }
     entry.planned_group().into_iter().for_each(|group| incidents.recheck(group));
@@ -141,6 +156,9 @@ fn diagnose(
     let decision = match interruption {
         Interruption::Failure(resource, action, message) => {
             return (IncidentKind::Fault, describe_failure(resource, node, action, message), Duration::ZERO);
+        }
+        Interruption::Restart(silence) => {
+            return (IncidentKind::Fault, format!("{node} or its hearthd was restarted"), silence);
         }
         Interruption::Decision(reason) => Some(render_reason(reason, |_| false)),
         Interruption::NodeLoss | Interruption::Other => None,

@@ -32,7 +32,7 @@ impl Dc {
         }
 
         let history = &mut cx.fx.alerts.history;
-        record_interruptions(&mut history.incidents, cx.cluster, &history.last_owners, entry);
+        record_interruptions(&mut history.incidents, cx.cluster, &history.last_owners, entry, cx.now);
         report_entry(cx, entry);
         self.count_flaps(cx, entry);
     }

@@ -5,7 +5,7 @@
 
 use hearth_api::Incident;
 use hearth_cib::ClusterState;
-use hearth_types::{GroupId, GroupSpec};
+use hearth_types::{GroupId, GroupSpec, NodeName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Incidents {
     latest: BTreeMap<GroupId, Incident>,
+    /// The nodes that have joined, and whose reports still come from their first probes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub probing_nodes: BTreeSet<NodeName>,
     /// The groups whose incident the entries of the current input may have ended.
     #[serde(skip)]
     changed_groups: BTreeSet<GroupId>,
@@ -20,7 +23,7 @@ pub(crate) struct Incidents {
 
 impl Incidents {
     pub(crate) fn is_empty(&self) -> bool {
-        self.latest.is_empty()
+        self.latest.is_empty() && self.probing_nodes.is_empty()
     }
 
     pub(crate) fn latest(&self, group: &GroupId) -> Option<&Incident> {

@@ -60,6 +60,32 @@ fn a_failure_that_was_recovered_is_not_blamed_for_a_planned_move() {
     assert_incident(&mut cluster, Planned, "planned move");
 }
 
+/// Harm: the backup node reports a healthy cluster while the database on the rebooted owner is still starting.
+#[test]
+fn a_reboot_within_deadtime_is_an_interruption() {
+    let mut cluster = serving_pair();
+    cluster.power_off(A);
+    cluster.run(ms(200));
+    cluster.start(A);
+    cluster.wait_for(ms(5000), "b sees the fault", |cluster| cluster.status(B).interrupted_by_fault == [IP]);
+    assert!(!cluster.is_running(A, "web"));
+    cluster.wait_for(ms(20_000), "web has recovered", |cluster| cluster.status(B).groups[0].state == "started");
+
+    assert!(cluster.is_running(A, "web"));
+    let incident = &cluster.status(B).internal.incidents[IP];
+    assert_eq!(incident.cause, "a or its hearthd was restarted");
+    assert!((200..500).contains(&incident.detection_ms), "{incident:?}");
+}
+
+#[test]
+fn a_restart_of_the_daemon_alone_is_no_interruption() {
+    let mut cluster = serving_pair();
+    cluster.kill(A);
+    cluster.start(A);
+    cluster.run(ms(3000));
+    assert_eq!(cluster.status(B).internal.incidents.get(IP), None);
+}
+
 #[test]
 fn an_owner_that_boots_without_a_network_reports_no_start() {
     let mut cluster = serving_pair();

@@ -134,6 +134,8 @@ impl GroupHistory {
         self.cause_kind = (node.is_some() || is_decided).then_some(IncidentKind::Unknown);
 
         let detection_ms = incident.filter(|_| node.is_some()).map_or(0, |incident| incident.detection_ms);
+        // A node that has rebooted cannot know when its outage began.
+        self.has_correction |= detection_ms > 0 && node.as_ref() != Some(&status.local);
         let up_since_ms = self.outages.last().and_then(|last| last.to_ms).unwrap_or(self.since_ms);
         let from_ms = from_ms.saturating_sub(detection_ms).max(up_since_ms.min(from_ms));
         let cause = match node {
@@ -222,6 +224,11 @@ impl GroupHistory {
 }
 
 impl Outage {
+    /// Returns true if two outages share a moment.
+    pub(super) fn overlaps(&self, other: &Outage) -> bool {
+        other.to_ms.is_none_or(|to| to >= self.from_ms) && self.to_ms.is_none_or(|to| to >= other.from_ms)
+    }
+
     /// Returns how many milliseconds of this outage lie between `from_ms` and `now_ms`.
     fn overlap_ms(&self, from_ms: u64, now_ms: u64) -> u64 {
         self.to_ms.unwrap_or(now_ms).min(now_ms).saturating_sub(self.from_ms.max(from_ms))

@@ -17,6 +17,8 @@ const RESTART_WINDOW_MS: u64 = 10_000;
 const MAX_ATTRIBUTE_LEN: usize = 1000;
 /// The maximum number of characters of an outage's cause in an attribute value.
 const MAX_CAUSE_CHARS: usize = 120;
+/// The end of the cause of a failover from a node that did not stop the group.
+const KEPT_RUNNING: &str = ", although it may have kept serving clients";
 /// The delay before an attribute is stored, so that the groups of one node, which fail together, are stored together.
 const ATTRIBUTE_DELAY_MS: u64 = 2000;
 
@@ -96,12 +98,18 @@ impl Availability {
                 let earlier = history.outages.iter().filter(|local| local.from_ms < start);
                 let last_end = earlier.filter_map(|local| local.to_ms).filter(|end| *end <= from_ms).max();
                 let earliest = last_end.map_or(0, |end| end.saturating_add(1));
-                let is_new = history.merge_outage(Outage { from_ms: start.max(earliest), ..outage.clone() });
+                let mut missed = Outage { from_ms: start.max(earliest), ..outage.clone() };
+                if is_too_early {
+                    // The reported cause is that of an earlier outage, whose end the reporting node has missed.
+                    let local = history.outages.last().filter(|local| local.to_ms.is_none_or(|end| end >= from_ms));
+                    missed.cause = local.map_or(UNOBSERVED_CAUSE, |local| &local.cause).to_owned();
+                }
+                let is_new = history.merge_outage(missed);
                 history.has_correction |= is_new && is_too_early;
                 has_changed |= is_new;
             }
             for outage in reported {
-                has_changed |= history.is_unknown_failover(&outage, &status.local) && history.merge_outage(outage);
+                has_changed |= history.merge_split_failover(outage, &status.local);
             }
         }
         has_changed
@@ -109,6 +117,20 @@ impl Availability {
 }
 
 impl GroupHistory {
+    /// Merges a reported failover from the `local` node while it was cut off. Only that node knows whether the group has kept
+    /// running there, so it adds that to the cause for its peers. Returns true if the history has changed.
+    fn merge_split_failover(&mut self, mut outage: Outage, local: &str) -> bool {
+        if !self.is_unknown_failover(&outage, local) {
+            let is_completed = |known: &Outage| known.from_ms == outage.from_ms && outage.cause.ends_with(KEPT_RUNNING);
+            return self.outages.iter().any(is_completed) && self.merge_outage(outage);
+        }
+        if !self.outages.iter().any(|known| known.overlaps(&outage)) && !outage.cause.ends_with(KEPT_RUNNING) {
+            outage.cause += KEPT_RUNNING;
+            self.has_correction = true;
+        }
+        self.merge_outage(outage)
+    }
+
     /// Returns true if an outage ended with a failover from `node`, and began after the latest failover in this history.
     fn is_unknown_failover(&self, outage: &Outage, node: &str) -> bool {
         let latest = self.outages.iter().rev().find(|known| known.failover.is_some());
@@ -136,7 +158,7 @@ impl GroupHistory {
     /// overlaps an outage that is still in progress.
     fn merge_outage(&mut self, outage: Outage) -> bool {
         let end = outage.to_ms.unwrap_or(u64::MAX);
-        let overlaps = |local: &Outage| local.from_ms <= end && local.to_ms.is_none_or(|to| to >= outage.from_ms);
+        let overlaps = |local: &Outage| local.overlaps(&outage);
         if self.outages.iter().any(|local| *local == outage || (overlaps(local) && local.to_ms.is_none())) {
             return false;
         }
@@ -191,6 +213,15 @@ mod tests {
     fn missed_outage_replaces_the_part_that_this_node_has_observed() {
         let outage = |from_ms, to_ms| Outage { from_ms, to_ms: Some(to_ms), cause: "a cause".into(), failover: None };
         assert_eq!(merge_report(vec![outage(5000, 5000)], outage(3400, 5700), 5000), [outage(3400, 5700)]);
+    }
+
+    /// Harm: the shutdown of the second node is blamed on that of the first, which the group had survived.
+    #[test]
+    fn outage_that_is_reported_too_early_keeps_the_local_cause() {
+        let outage =
+            |from_ms, to_ms, cause: &str| Outage { from_ms, to_ms: Some(to_ms), cause: cause.into(), failover: None };
+        let merged = merge_report(vec![outage(5800, 5900, "b stopped")], outage(100, 9000, "a stopped"), 5900);
+        assert_eq!(merged, [outage(5800, 5900, "b stopped"), outage(5901, 9000, "b stopped")]);
     }
 
     /// Harm: the seconds in which this node outlived its peer count as an outage.

@@ -223,14 +223,19 @@ fn simulate_takeover() -> (Availability, Status) {
     (after.dc, after.local) = (Some("web2".into()), "web2".into());
     peer.observe(&after);
     after.nodes[0].online = true;
-    let [Request::Attribute { of, name, value: Some(value), .. }] = &peer.take_reports(&after)[..] else {
+    let attributes = report(&mut peer, &after);
+    assert_eq!(peer.take_reports(&after), [], "an outage is reported only once");
+    (peer, Status { attributes, ..status_at(2, "started", "web2") })
+}
+
+/// Returns the attributes that the pending report of a node creates.
+fn report(from: &mut Availability, status: &Status) -> Vec<hearth_api::AttributeView> {
+    let [Request::Attribute { of, name, value: Some(value), .. }] = &from.take_reports(status)[..] else {
         panic!("nothing is reported")
     };
-    assert_eq!(peer.take_reports(&after), [], "an outage is reported only once");
     let mut attribute = serde_json::to_value(of).unwrap();
     (attribute["name"], attribute["value"]) = (name.clone().into(), value.clone().into());
-    let attribute = serde_json::from_value(attribute).unwrap();
-    (peer, Status { attributes: vec![attribute], ..status_at(2, "started", "web2") })
+    vec![serde_json::from_value(attribute).unwrap()]
 }
 
 /// Harm: the node that died reports for a year that its group was always available.
@@ -265,7 +270,7 @@ fn outage_missed_while_frozen_is_learned_from_a_peer() {
 /// Harm: a node that was cut off reports an older failover as the latest, and sends the operator to the wrong cause.
 #[test]
 fn failover_missed_during_a_split_is_learned_from_a_peer() {
-    let (peer, after_return) = simulate_takeover();
+    let (mut peer, after_return) = simulate_takeover();
     let on_web1 = |mut status: Status| {
         (status.local, status.nodes[0].heard_ms) = ("web1".into(), None);
         status
@@ -278,6 +283,9 @@ fn failover_missed_during_a_split_is_learned_from_a_peer() {
 
     let healed = Status { attributes: after_return.attributes, ..on_web1(healthy_status(3700, "started", "web2")) };
     assert!(local.observe(&healed));
+    let cause = &local.views(healed.wall_ms)[0].outages[0].cause;
+    assert_eq!(cause, "web1 stopped responding, although it may have kept serving clients");
+    peer.observe(&Status { attributes: report(&mut local, &healed), ..healthy_status(3700, "started", "web2") });
     assert_eq!(local.views(healed.wall_ms), peer.views(healed.wall_ms));
     assert!(!local.observe(&healed), "a known failover is not merged again");
 }
@@ -314,14 +322,6 @@ fn a_group_that_was_started_after_this_node_joined_was_down_until_then() {
 /// Harm: the node that stopped first boots alone, and counts the hours in which its peer was serving as an outage.
 #[test]
 fn node_that_booted_alone_corrects_its_outage_from_its_peer() {
-    let report = |from: &mut Availability, status: &Status| {
-        let [Request::Attribute { of, name, value: Some(value), .. }] = &from.take_reports(status)[..] else {
-            panic!("nothing is reported")
-        };
-        let mut attribute = serde_json::to_value(of).unwrap();
-        (attribute["name"], attribute["value"]) = (name.clone().into(), value.clone().into());
-        vec![serde_json::from_value(attribute).unwrap()]
-    };
     let (mut first, mut last) = (Availability::default(), Availability::default());
     first.observe(&status_at(0, "started", "web2"));
     last.observe(&status_at(0, "started", "web2"));
