@@ -84,10 +84,10 @@ fn the_timeline_is_filtered_and_keeps_its_filter_across_updates() {
     expect_events("rows.some((it) => it.matches('.detail'))");
 
     browser.wait_until("document.getElementById('search').focus() === undefined");
-    browser.type_text("Resource Stop");
+    browser.type_text("The Stop Of");
     expect_events("rows.length == 0 && !document.getElementById('no-events').hidden");
     pair.cluster.run_command("web1", &["resource", "stop", "postfix"]).unwrap();
-    expect_events("rows.length > 0 && rows.every((it) => it.innerText.includes('resource stop'))");
+    expect_events("rows.length > 0 && rows.every((it) => it.innerText.includes('the stop of postfix'))");
     browser.wait_until("document.activeElement.id == 'search' && document.getElementById('level-all').checked");
 }
 

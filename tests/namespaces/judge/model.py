@@ -64,6 +64,8 @@ class Observation:
     harms: set[str] = field(default_factory=set)
     # True if the machine was too slow for the event to happen as intended.
     is_disturbed: bool = False
+    # True if the hosts waited for a processor for longer than a cluster must be quiet to count as at rest.
+    is_starved: bool = False
     # The result of `Site.inspect`.
     details: Any = None
 

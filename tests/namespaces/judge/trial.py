@@ -160,9 +160,11 @@ class Trial:
                 case = (self.site, self.scene, event, difference)
                 excuse = next((name for name, each in excuses.items() if each.covers(*case)), None)
                 cluster.log(f"DIFFERENCE: {difference.text}")
-                if not excuse and (is_disturbed or difference.is_doubtful):
+                # The old manager may have been quiet only because it had no processor for its next step.
+                is_doubtful = difference.is_doubtful or (difference.kind == "owner" and theirs.is_starved)
+                if not excuse and (is_disturbed or is_doubtful):
                     outcome.doubt = f"the machine was too slow to confirm that {difference.text}"
-                    self.is_reference_doubtful |= difference.is_doubtful
+                    self.is_reference_doubtful |= is_doubtful
                 else:
                     outcome.findings.append(Finding(self.scene, event.name, difference, excuse))
             if differences:
@@ -212,6 +214,7 @@ class Trial:
         event.play(cluster)
 
         began = changed = time.monotonic()
+        waited = cluster.processor_wait()
         previous, is_at_rest = None, False
         while True:
             time.sleep(POLL_PERIOD)
@@ -229,6 +232,7 @@ class Trial:
 
         if not is_at_rest:
             observation.harms.add("the cluster did not come to rest")
+        observation.is_starved = cluster.processor_wait() - waited > QUIET_TIME
         observation.is_disturbed |= self.count_stalls(cluster) > first_stalls
         for address, server in observation.servers.items():
             outage, delay = observation.outages[address], observation.delays[address]
