@@ -35,6 +35,7 @@ pub use reload::reload_action;
 pub(crate) use reload::{is_run_by_ocf_agent, reload_unsupported_outcome};
 pub use source::{ActionSupport, ScriptSource};
 pub use stop::MAX_STOP_OVERRUN;
+pub use systemd::is_system_stopping;
 pub use trial::{find_syntax_error, query_status};
 
 use crate::cancel::Cancel;

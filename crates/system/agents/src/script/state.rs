@@ -162,8 +162,12 @@ impl UnitState {
     /// Returns true if the unit is not up because of a requested job, such as `systemctl restart`, and has been in its
     /// present state for less than `limit`.
     pub(super) fn is_restarting(&self, limit: Duration) -> bool {
-        let is_in_time = monotonic_now().saturating_sub(self.changed_at) < limit;
-        self.has_job && !self.is_up() && !self.awaits_auto_restart() && is_in_time
+        self.has_job && !self.is_up() && !self.awaits_auto_restart() && self.time_in_state() < limit
+    }
+
+    /// Returns the time since the last change of the unit's state.
+    pub(super) fn time_in_state(&self) -> Duration {
+        monotonic_now().saturating_sub(self.changed_at)
     }
 
     /// Returns the processes in the unit's control group.

@@ -37,6 +37,14 @@ pub(super) struct SystemdClient {
     cancel: Cancel,
 }
 
+/// Returns true if systemd is shutting this node down.
+pub async fn is_system_stopping(scripts: &Scripts) -> bool {
+    match SystemdClient::new(scripts, Duration::ZERO, &Cancel::never()) {
+        Some(control) => control.is_shutting_down().await,
+        None => false,
+    }
+}
+
 impl SystemdClient {
     /// Creates a client that retries failed queries for `timeout` from now. Returns `None` if this node was not booted
     /// with systemd.

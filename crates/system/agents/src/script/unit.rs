@@ -23,8 +23,8 @@ const UNIT_SUFFIXES: [&str; 10] =
 /// The time that a unit's leftover processes have to exit by themselves, before they are sent SIGTERM.
 const LEFTOVER_EXIT_GRACE: Duration = Duration::from_millis(250);
 const SIGTERM_GRACE: Duration = Duration::from_secs(5);
-/// The time that a stop waits for a unit that is still starting. MariaDB hangs until it is killed if it is stopped
-/// before it listens.
+/// The time that a stop waits for a unit that is still starting, within its start timeout. MariaDB hangs until it is killed
+/// if it is stopped before it listens.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time that killed units may take to disappear.
 const SIGKILL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -242,7 +242,10 @@ impl UnitOperation<'_> {
     ) -> io::Result<OpOutcome> {
         let mut states = units.query_units().await?;
         let (deadline, mut backoff) = (Instant::now() + ACTIVATION_TIMEOUT, self.control.backoff());
-        let is_starting = |unit: &UnitState| unit.state == "activating" && !unit.awaits_auto_restart();
+        let limit = self.request.resource.timeouts.start;
+        let is_starting = |unit: &UnitState| {
+            unit.state == "activating" && !unit.awaits_auto_restart() && unit.time_in_state() < limit
+        };
         while states.first().is_some_and(is_starting) && Instant::now() < deadline {
             backoff.wait().await?;
             states = units.query_units().await?;

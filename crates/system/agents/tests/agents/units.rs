@@ -1,6 +1,7 @@
 //! systemd units, simulated by a mock `systemctl` that keeps the properties of each unit in a file.
 
 use crate::support::*;
+use crate::units_external::set_state;
 use hearth_agents::process::procfs;
 use hearth_types::{AgentClass, OpAction, OpOutcome, OpRequest, ResourceKind};
 use nix::sys::signal::Signal;
@@ -108,7 +109,8 @@ async fn failure_of_a_unit_is_explained() {
 /// Harm: a database is stopped before it listens, hangs, and is killed after a minute.
 #[tokio::test]
 async fn starting_unit_is_stopped_after_it_has_started() {
-    let site = site_with_units(&[("db.service", "ActiveState=activating")]);
+    let site = site_with_units(&[]);
+    set_state(&site, "db.service", "ActiveState=activating");
     let stop = site.run(unit_request(OpAction::Stop, "systemd:db"));
     let finish_start = async {
         eventually("the unit is polled", || site.read_file("asked").lines().count() > 5).await;
@@ -118,6 +120,20 @@ async fn starting_unit_is_stopped_after_it_has_started() {
     let (outcome, written) = tokio::join!(stop, finish_start);
     written.expect("a unit");
     assert_eq!((outcome, site.read_file("calls").as_str()), (OpOutcome::Ok, "stop db.service\n"));
+}
+
+/// Harm: a hung start delays the failover for longer than its configured timeout.
+#[tokio::test]
+async fn unit_that_has_exceeded_its_start_timeout_is_stopped_at_once() {
+    let queries_before_stop = async |state| {
+        let site = site_with_units(&[]);
+        set_state(&site, "db.service", state);
+        let mut request = unit_request(OpAction::Stop, "systemd:db");
+        std::sync::Arc::make_mut(&mut request.resource).timeouts.start = Duration::ZERO;
+        assert_eq!(site.run(request).await, OpOutcome::Ok);
+        site.read_file("asked").lines().count()
+    };
+    assert_eq!(queries_before_stop("ActiveState=activating").await, queries_before_stop("ActiveState=active").await);
 }
 
 /// Harm: while systemd is stopping hearthd, the unit's stop job is queued behind that job, and hearthd waits for it

@@ -11,7 +11,7 @@ use std::os::unix::fs::symlink;
 use std::time::Duration;
 
 /// Sets the state of a mock unit, with the current time as the time of the change.
-fn set_state(site: &TestSite, name: &str, state: &str) {
+pub(crate) fn set_state(site: &TestSite, name: &str, state: &str) {
     let now = Duration::from(clock_gettime(ClockId::CLOCK_MONOTONIC).expect("a clock")).as_micros();
     let text = format!("LoadState=loaded\nStateChangeTimestampMonotonic={now}\n{state}\n");
     fs::write(site.file("draft"), text).and_then(|()| fs::rename(site.file("draft"), site.file(name))).expect("a unit");
