@@ -38,11 +38,21 @@ pub struct Incident {
     pub cause: String,
     /// True once the cause names a failed start or stop.
     pub has_failed_recovery: bool,
+    /// True if the fault is a failed stop, which has only delayed a move that was already decided.
+    #[serde(default)]
+    pub is_delayed_move: bool,
     /// The time in milliseconds for which the fault had lasted when Hearth acted on it, if that follows from the timers.
     #[serde(default)]
     pub detection_ms: u64,
     /// The index of the log at which the group was running again.
     pub ended_at: Option<u64>,
+}
+
+impl Incident {
+    /// Returns true if a move of the group to another node counts as a failover.
+    pub fn is_failover(&self) -> bool {
+        self.kind == IncidentKind::Fault && !self.is_delayed_move
+    }
 }
 
 /// The kind of an incident's cause. A later variant replaces an earlier one.

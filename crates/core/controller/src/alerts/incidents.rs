@@ -125,20 +125,26 @@ pub(crate) fn explain_interruption(
     }
 
     let is_recovery_failure = matches!(interruption, Interruption::Failure(_, OpAction::Start | OpAction::Stop, _));
+    let is_stop_failure = matches!(interruption, Interruption::Failure(_, OpAction::Stop, _));
     Some(match incidents.ongoing(group) {
         // A failed start or stop can turn a restart of one second into an outage of hours.
         Some(earlier) if is_recovery_failure && !earlier.has_failed_recovery => Incident {
             kind,
             cause: format!("{}, and then {cause}", earlier.cause),
             has_failed_recovery: true,
+            is_delayed_move: is_stop_failure && matches!(earlier.kind, IncidentKind::Decision | IncidentKind::Planned),
             ..earlier.clone()
         },
-        Some(earlier) if earlier.kind >= kind => earlier.clone(),
+        Some(earlier) if earlier.kind >= kind => Incident {
+            is_delayed_move: earlier.is_delayed_move && !matches!(interruption, Interruption::NodeLoss),
+            ..earlier.clone()
+        },
         _ => Incident {
             node: node.to_string(),
             kind,
             cause,
             has_failed_recovery: is_recovery_failure,
+            is_delayed_move: false,
             detection_ms: detection.as_millis() as u64,
             ended_at: None,
         },

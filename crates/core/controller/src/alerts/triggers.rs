@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::effects::alert::AlertKind;
 use crate::effects::alert_queue::{Alerts, PendingTakeover};
-use hearth_api::IncidentKind;
+use hearth_api::{Incident, IncidentKind};
 use hearth_cib::{ClusterState, Entry, MemberState, Report, ReportKind, ResourceState};
 use hearth_executor::ResourceEventKind;
 use hearth_types::{AutoFailback, GroupId, NodeName, OpAction, ResourceId, Timestamp};
@@ -95,9 +95,10 @@ fn record_assignment(alerts: &mut Alerts, cluster: &Cluster, group: &GroupId, to
     let preferred = state.model.group(group).and_then(|spec| spec.preferred_nodes.first());
     let is_failback = state.model.auto_failback == AutoFailback::On && preferred == Some(to);
 
-    let kind = alerts.history.incidents.ongoing(group).map(|incident| incident.kind);
-    let is_failover = kind == Some(IncidentKind::Fault);
-    let is_takeover = is_failover || !(is_failback || kind == Some(IncidentKind::Planned));
+    let incident = alerts.history.incidents.ongoing(group);
+    let is_failover = incident.is_some_and(Incident::is_failover);
+    let is_planned = incident.is_some_and(|incident| incident.kind >= IncidentKind::Planned);
+    let is_takeover = is_failover || !(is_failback || is_planned);
 
     // A group that was already being taken over keeps its original source node.
     let from = match alerts.history.takeovers.remove(group) {
@@ -145,7 +146,8 @@ fn alert_resource_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp,
     }
 
     let kind = failure_alert(cluster, resource, action, code);
-    let text = format!("{resource} on {node}: {action} failed: {}.", message.trim_end_matches('.'));
+    let outcome = if matches!(report.kind, ReportKind::StopForced { .. }) { "had to be forced" } else { "failed" };
+    let text = format!("{resource} on {node}: {action} {outcome}: {}.", message.trim_end_matches('.'));
     alert_decided_entry(alerts, cluster, now, kind, node, text);
 }
 

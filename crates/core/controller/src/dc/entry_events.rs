@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::fencing::losses::parse_legacy_fence_batch;
-use hearth_api::{EventAssignment, IncidentKind};
+use hearth_api::{EventAssignment, Incident};
 use hearth_cib::{
     AttributeChange, Entry, FenceConfirmation, MaintenanceRequest, MaintenanceSubject, Override, Rejection, ReportKind,
     RequestLabel,
@@ -291,8 +291,7 @@ fn report_assignment(
         false => format!("{label} will run on {node}: {reason}."),
     };
     fx.events.note(now, Severity::Info, "group-assigned", group, text);
-    let after_fault =
-        fx.alerts.history.incidents.ongoing(group).is_some_and(|incident| incident.kind == IncidentKind::Fault);
+    let after_fault = fx.alerts.history.incidents.ongoing(group).is_some_and(Incident::is_failover);
     fx.events.attach_assignment(EventAssignment { node: node.to_string(), reason, after_fault });
 }
 

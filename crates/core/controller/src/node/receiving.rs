@@ -259,10 +259,10 @@ impl Node {
             PeerMessage::ListResponse { .. } => {}
             PeerMessage::WantsToLeave => {
                 if self.cluster.set_leaving(from, true) {
-                    let has_resources = self
-                        .cluster
-                        .cluster_state()
-                        .is_some_and(|state| state.resources_active_on(from).next().is_some());
+                    let has_resources = self.cluster.cluster_state().is_some_and(|state| {
+                        let mut active = state.resources_active_on(from).filter_map(|id| state.model.resource(id));
+                        active.any(|(group, _)| state.maintenance_of(&group.id).is_none())
+                    });
                     let detail = if has_resources { ": its groups will move away first" } else { "" };
                     let text = format!("{from} is shutting down{detail}.");
                     self.fx.events.record_cause(now, Severity::Info, "node-leaving", from, text);

@@ -51,6 +51,17 @@ fn a_failed_restart_completes_the_cause() {
 }
 
 #[test]
+fn a_move_that_a_failed_stop_has_delayed_is_no_failover() {
+    let mut cluster = serving_pair();
+    cluster.set_agent_fault(A, "web", Some(AgentFault::FailStop));
+    cluster.act(&Act::Standby(A));
+    cluster.wait_for(ms(20_000), "b sees the fault", |cluster| cluster.status(B).interrupted_by_fault == [IP]);
+    cluster.set_agent_fault(A, "web", None);
+    cluster.wait_for(ms(60_000), "web is running on b", |cluster| cluster.is_running(B, "web"));
+    assert!(!cluster.events(B).rev().find_map(|(_, event)| event.assignment.as_ref()).unwrap().after_fault);
+}
+
+#[test]
 fn a_failure_that_was_recovered_is_not_blamed_for_a_planned_move() {
     let mut cluster = serving_pair();
     cluster.act(&Act::ResourceDies { node: A, resource: "web".into() });
@@ -84,6 +95,21 @@ fn a_restart_of_the_daemon_alone_is_no_interruption() {
     cluster.start(A);
     cluster.run(ms(3000));
     assert_eq!(cluster.status(B).internal.incidents.get(IP), None);
+}
+
+/// Harm: an operator compares the data of two nodes that have never served at the same time.
+#[test]
+fn a_node_that_has_started_nothing_since_its_boot_reports_no_overlap() {
+    let mut cluster = serving_pair();
+    cluster.act(&Act::Stop(B));
+    cluster.run(ms(3000));
+    cluster.power_off(A);
+    cluster.start(B);
+    cluster.wait_for(ms(60_000), "web is running on b", |cluster| cluster.is_running(B, "web"));
+    cluster.start(A);
+    cluster.run(ms(10_000));
+    let count = |name: &str| cluster.events(A).filter(|(_, event)| event.name == name).count();
+    assert_eq!((count("split-found"), count("two-owners-possible")), (1, 0), "{}", cluster.report());
 }
 
 #[test]

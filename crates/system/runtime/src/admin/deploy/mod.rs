@@ -4,6 +4,7 @@
 mod installer;
 mod rpc;
 
+pub(crate) use rpc::NOT_RESPONDING;
 pub use rpc::receive_frames;
 
 use super::main_request::MainRequest;

@@ -16,6 +16,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
+/// The error of a request to which a peer has not responded.
+pub(crate) const NOT_RESPONDING: &str = "hearthd is not responding there";
 /// How long a peer may take to accept a call. The caller then tries again with a new key.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_ATTEMPTS: usize = 5;
@@ -108,7 +110,7 @@ impl Rpc {
             };
             return decrypt(&key, FRAME_RESPONSE, response).ok_or_else(failed);
         }
-        bail!("hearthd is not responding there")
+        bail!(NOT_RESPONDING)
     }
 
     /// Sends a frame, and returns the body of the response frame, or `None` after `timeout`.

@@ -1,6 +1,7 @@
 //! Accesses the history and the configuration files of every node. All functions block.
 
 use super::Transaction;
+use crate::admin::deploy::NOT_RESPONDING;
 use crate::admin::versions::edit::with_files;
 use crate::admin::versions::variants::ClusterFiles;
 use crate::config::files::LocalEnvironment;
@@ -113,6 +114,7 @@ impl ClusterClient<'_> {
         match self.try_run_on(node, FileOperation::Check(files.clone()))? {
             Ok(FileResult::Checked(check)) => Ok(check),
             Ok(_) => Err(unexpected_response(node)),
+            Err(reason) if reason == NOT_RESPONDING => Err(ChangeError::failed(format!("{node}: {reason}"))),
             Err(reason) => Err(ChangeError::refused(format!("{node} refuses the files:\n{}", reason.trim_end()))),
         }
     }

@@ -55,7 +55,7 @@ pub(super) fn reject_risky_change(checks: &[(String, FileCheck)], is_rollback: b
             None => format!("no online node has the agent, program or interface of {resource}"),
         };
         let text = format!("{problem}, so this change would stop a running resource");
-        return refusal(text, "correct the name or install what is missing".to_owned());
+        return refusal(text, "correct the mistake or install what is missing".to_owned());
     }
 
     let mut failing =

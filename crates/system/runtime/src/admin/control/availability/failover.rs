@@ -8,6 +8,10 @@ use jiff::tz::TimeZone;
 /// The most milliseconds by which a time from another node's clock is expected to lie in the future.
 const CLOCK_TOLERANCE_MS: u64 = 600_000;
 
+/// The most milliseconds by which a failover may end before another one begins, if both are reported together. A group with only
+/// an address can be running again before the old owner has noticed the fault for its other groups.
+const INCIDENT_TOLERANCE_MS: u64 = 2000;
+
 /// The latest failover of one group.
 struct Failover<'a> {
     group: &'a GroupView,
@@ -70,7 +74,8 @@ impl Availability {
             .max_by_key(|failover| (failover.at_ms < status.wall_ms + CLOCK_TOLERANCE_MS, failover.at_ms))
             .filter(|failover| failover.is_worth_reporting(status))?;
         let is_same_incident = |failover: &&Failover<'_>| {
-            failover.cause == latest.cause && (latest.from_ms..=latest.at_ms).contains(&failover.at_ms)
+            failover.nodes.from == latest.nodes.from
+                && (latest.from_ms.saturating_sub(INCIDENT_TOLERANCE_MS)..=latest.at_ms).contains(&failover.at_ms)
         };
         let incident: Vec<&Failover<'_>> = failovers.iter().filter(is_same_incident).collect();
 
@@ -86,6 +91,9 @@ impl Availability {
         };
 
         let when = format_time(latest.at_ms, status.wall_ms, &zone())?;
+        if incident.iter().any(|failover| failover.cause != latest.cause) {
+            return Some(format!("{subject} from {from}{to} {when}."));
+        }
         // The agent's reason can be long, so it is left out here if the fault is over, or if another sentence quotes it.
         let is_quoted = |reason: &str| status.summary.contains(reason);
         let cause = latest

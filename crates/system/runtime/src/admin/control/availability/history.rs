@@ -54,7 +54,7 @@ pub(super) struct PresumedOutage {
     applied: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Outage {
     pub from_ms: u64,
     /// The end of the outage; `None` while it is in progress.
@@ -62,6 +62,9 @@ pub(super) struct Outage {
     pub cause: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover: Option<FailoverView>,
+    /// True if the node that recorded the outage was off or frozen for a part of it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_incomplete: bool,
 }
 
 /// The node on which a group is running, if any.
@@ -142,14 +145,12 @@ impl GroupHistory {
             Some(node) => incident.map_or_else(|| format!("it stopped running on {node}"), |it| it.cause.clone()),
             None => UNOBSERVED_CAUSE.to_owned(),
         };
-        self.outages.push(Outage { from_ms, to_ms, cause, failover: None });
+        self.outages.push(Outage { from_ms, to_ms, cause, ..Outage::default() });
     }
 
-    /// Notes that the last outage has ended at an unknown time. A peer's report replaces that outage.
-    pub(super) fn mark_unobserved_end(&mut self) {
-        if let Some(outage) = self.outages.last_mut().filter(|outage| outage.cause != UNOBSERVED_CAUSE) {
-            outage.cause += "; it lasted longer, but this node did not see its end";
-        }
+    /// Notes that this node has missed a part of the last outage. A peer's report replaces that outage.
+    pub(super) fn mark_incomplete(&mut self) {
+        self.outages.last_mut().into_iter().for_each(|outage| outage.is_incomplete = true);
     }
 
     /// Settles a presumed outage after which the group is running on the same node, under the same daemon, and without an
@@ -176,7 +177,7 @@ impl GroupHistory {
         let before = outage.clone();
         if let Some(incident) = incident.filter(|incident| incident.kind >= (*kind).max(IncidentKind::Decision)) {
             (*kind, outage.cause) = (incident.kind, incident.cause.clone());
-            if let (IncidentKind::Fault, Some(Location::Node(to))) = (incident.kind, &self.last_location) {
+            if let (true, Some(Location::Node(to))) = (incident.is_failover(), &self.last_location) {
                 outage.failover =
                     (incident.node != *to).then(|| FailoverView { from: incident.node.clone(), to: to.clone() });
             }
@@ -198,6 +199,9 @@ impl GroupHistory {
             took_ms: outage.to_ms.map(|to| to.saturating_sub(outage.from_ms)),
             cause: match outage.cause.as_str() {
                 UNOBSERVED_CAUSE => format!("{UNOBSERVED_CAUSE}, so the duration is an estimate"),
+                cause if outage.is_incomplete => {
+                    format!("{cause}; this node missed a part of what happened, so the duration is an estimate")
+                }
                 cause => cause.to_owned(),
             },
             failover: outage.failover.clone(),
@@ -224,6 +228,11 @@ impl GroupHistory {
 }
 
 impl Outage {
+    /// Returns true if the times of the outage are not all from observations.
+    pub(super) fn is_estimate(&self) -> bool {
+        self.is_incomplete || self.cause == UNOBSERVED_CAUSE
+    }
+
     /// Returns true if two outages share a moment.
     pub(super) fn overlaps(&self, other: &Outage) -> bool {
         other.to_ms.is_none_or(|to| to >= self.from_ms) && self.to_ms.is_none_or(|to| to >= other.from_ms)

@@ -312,10 +312,7 @@ impl Availability {
                 (None, Location::Node(_)) if was_down && !is_planned => Some((last_seen_ms, Some(now_ms))),
                 (None, Location::Nowhere) if is_planned && !is_down => Some((now_ms, None)),
                 (Some(old), new) if old == new => None,
-                (None, Location::Node(_)) if is_down => {
-                    history.mark_unobserved_end();
-                    Some((last_seen_ms, Some(last_seen_ms)))
-                }
+                (None, Location::Node(_)) if is_down => Some((last_seen_ms, Some(last_seen_ms))),
                 (None, Location::Node(_)) => None,
                 (None, Location::Nowhere) => Some((last_seen_ms, None)),
                 // Both sides of a split were running the group, so there was no outage.
@@ -339,6 +336,9 @@ impl Availability {
                     (self.unobserved_period, self.all_online_since_ms) = (Some((from_ms, now_ms)), None);
                 }
                 history.prune_outages(now_ms);
+            }
+            if has_resumed && (is_down || interval.is_some()) {
+                history.mark_incomplete();
             }
             changed |= history.follow_incident(incident) || interval.is_some();
         }

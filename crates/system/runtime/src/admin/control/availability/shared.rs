@@ -90,7 +90,7 @@ impl Availability {
             for outage in reported.iter().filter(|outage| is_missed(outage)) {
                 // The reporting node may have been off for longer than this one, which saw the group running until
                 // `from_ms`. Move the start of such an outage to that time.
-                let tolerance_ms = if outage.cause == UNOBSERVED_CAUSE { 0 } else { START_TOLERANCE_MS };
+                let tolerance_ms = if outage.is_estimate() { 0 } else { START_TOLERANCE_MS };
                 let is_too_early = outage.from_ms.saturating_add(tolerance_ms) < from_ms;
                 let start = if is_too_early { from_ms } else { outage.from_ms };
 
@@ -101,7 +101,7 @@ impl Availability {
                 let mut missed = Outage { from_ms: start.max(earliest), ..outage.clone() };
                 if is_too_early {
                     // The reported cause is that of an earlier outage, whose end the reporting node has missed.
-                    let local = history.outages.last().filter(|local| local.to_ms.is_none_or(|end| end >= from_ms));
+                    let local = history.outages.last().filter(|local| local.is_estimate());
                     missed.cause = local.map_or(UNOBSERVED_CAUSE, |local| &local.cause).to_owned();
                 }
                 let is_new = history.merge_outage(missed);
@@ -179,11 +179,14 @@ mod tests {
     /// state.
     #[test]
     fn stored_outage_reports_round_trip() {
-        let json = r#"[{"from_ms":1798124000000,"to_ms":1798124002500,"cause":"web1 was lost"}]"#;
+        let json = concat!(
+            r#"[{"from_ms":1798124000000,"to_ms":1798124002500,"cause":"web1 was lost"},"#,
+            r#"{"from_ms":1798124005000,"to_ms":1798124009000,"cause":"hearthd was stopped on web2","is_incomplete":true}]"#
+        );
         let outages: Vec<Outage> = serde_json::from_str(json).unwrap();
         assert_eq!(serde_json::to_string(&outages).unwrap(), json);
         let mut history = GroupHistory::default();
-        assert!(history.merge_outage(outages[0].clone()));
+        assert!(outages.into_iter().all(|outage| history.merge_outage(outage)));
         assert_eq!(history.recent_outages_json(), json);
     }
 
@@ -203,7 +206,8 @@ mod tests {
     /// Harm: the last move before a power failure disappears from the history, because the blackout begins where it ends.
     #[test]
     fn missed_outage_does_not_replace_the_preceding_one() {
-        let outage = |from_ms, to_ms| Outage { from_ms, to_ms: Some(to_ms), cause: "a cause".into(), failover: None };
+        let outage =
+            |from_ms, to_ms| Outage { from_ms, to_ms: Some(to_ms), cause: "a cause".into(), ..Outage::default() };
         let merged = merge_report(vec![outage(900, 1000)], outage(1000, 5000), 1000);
         assert_eq!(merged, [outage(900, 1000), outage(1001, 5000)]);
     }
@@ -211,23 +215,34 @@ mod tests {
     /// Harm: an unplugged node, which notices the outage only when its lease ends, shows it as shorter than it was.
     #[test]
     fn missed_outage_replaces_the_part_that_this_node_has_observed() {
-        let outage = |from_ms, to_ms| Outage { from_ms, to_ms: Some(to_ms), cause: "a cause".into(), failover: None };
+        let outage =
+            |from_ms, to_ms| Outage { from_ms, to_ms: Some(to_ms), cause: "a cause".into(), ..Outage::default() };
         assert_eq!(merge_report(vec![outage(5000, 5000)], outage(3400, 5700), 5000), [outage(3400, 5700)]);
     }
 
-    /// Harm: the shutdown of the second node is blamed on that of the first, which the group had survived.
+    /// Harm: the loss of the second node is blamed on the shutdown of the first, which the group had survived.
     #[test]
-    fn outage_that_is_reported_too_early_keeps_the_local_cause() {
-        let outage =
-            |from_ms, to_ms, cause: &str| Outage { from_ms, to_ms: Some(to_ms), cause: cause.into(), failover: None };
-        let merged = merge_report(vec![outage(5800, 5900, "b stopped")], outage(100, 9000, "a stopped"), 5900);
-        assert_eq!(merged, [outage(5800, 5900, "b stopped"), outage(5901, 9000, "b stopped")]);
+    fn outage_that_is_reported_too_early_loses_its_cause() {
+        let outage = |from_ms, to_ms, cause: &str, is_incomplete| Outage {
+            from_ms,
+            to_ms: Some(to_ms),
+            cause: cause.into(),
+            failover: None,
+            is_incomplete,
+        };
+        let reported = outage(100, 9000, "a stopped", true);
+        let merged = merge_report(vec![outage(5800, 5900, "b stopped", true)], reported.clone(), 5900);
+        assert_eq!(merged[1], outage(5901, 9000, "b stopped", true));
+
+        let merged = merge_report(vec![outage(100, 1500, "a stopped", false)], reported, 1500);
+        assert_eq!(merged, [outage(100, 1500, "a stopped", false), outage(1501, 9000, UNOBSERVED_CAUSE, true)]);
     }
 
     /// Harm: the seconds in which this node outlived its peer count as an outage.
     #[test]
     fn estimated_outage_begins_after_the_last_local_observation() {
-        let outage = |from_ms| Outage { from_ms, to_ms: Some(5000), cause: UNOBSERVED_CAUSE.into(), failover: None };
+        let outage =
+            |from_ms| Outage { from_ms, to_ms: Some(5000), cause: UNOBSERVED_CAUSE.into(), ..Outage::default() };
         assert_eq!(merge_report(Vec::new(), outage(1000), 3000), [outage(3000)]);
     }
 }

@@ -64,7 +64,8 @@ fn outage_keeps_its_duration_and_cause_across_a_restart() {
     assert!(availability.observe(&status_at(10, "started", "web2")));
     let view = &availability.views(START_MS + 100 * HOUR_MS)[0];
     let took = HOUR_MS + 60_000;
-    let cause = "web1 stopped responding".into();
+    let cause =
+        "web1 stopped responding; this node missed a part of what happened, so the duration is an estimate".into();
     let outage = OutageView { from_ms: START_MS + 10 * HOUR_MS - took, took_ms: Some(took), cause, failover: None };
     assert_eq!(view.outages, [outage]);
     assert_eq!((view.day, view.month), (1.0, 1.0 - took as f64 / (100 * HOUR_MS) as f64));
@@ -124,6 +125,7 @@ fn with_incident(mut status: Status, kind: IncidentKind, cause: &str, ended_at: 
         kind,
         cause: cause.into(),
         has_failed_recovery: false,
+        is_delayed_move: false,
         detection_ms: 0,
         ended_at,
     };
