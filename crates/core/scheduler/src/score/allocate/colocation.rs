@@ -32,7 +32,8 @@ pub(super) struct MergeOptions {
 struct MergePath {
     /// The first constraint of the chain.
     constraint: Option<usize>,
-    /// True if no colocation of the chain is optional.
+    /// True if the chain binds its two ends. It does not if a colocation is optional, or if two are negative: resources that
+    /// avoid the same third one need not run together.
     is_mandatory: bool,
 }
 
@@ -250,7 +251,8 @@ impl Allocator<'_> {
         for edge in edges.iter().rev().map(|index| self.edge(*index)) {
             let next = if options.toward_primaries { edge.primary } else { edge.dependent };
             let sign = if factor < 0.0 { -1.0 } else { 1.0 };
-            let is_mandatory = via.is_mandatory && edge.weight.abs() >= INFINITY;
+            let is_negated_twice = factor < 0.0 && edge.weight < 0;
+            let is_mandatory = via.is_mandatory && edge.weight.abs() >= INFINITY && !is_negated_twice;
             let via = MergePath { constraint: via.constraint.or(edge.constraint), is_mandatory };
             stack.push(MergeStep::Enter(next, sign * edge.factor(), true, via));
         }

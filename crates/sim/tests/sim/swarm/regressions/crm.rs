@@ -86,6 +86,7 @@ const VARIANTS: &[(u64, u64, &str)] = &[
 ];
 
 const AS_DRAWN: &[(u64, &str)] = &[
+    (1_345_209_566, "a resource that becomes unmanaged attracts a group through two anti-colocations"),
     (8_310_014_810, "`clone-max` is exceeded when a constraint bans an instance from its node in maintenance"),
     (8_310_004_142, "a shutdown of all nodes loses its majority early, because one node is already off"),
     (
