@@ -21,6 +21,8 @@ pub struct InternalStatus {
     pub is_outdated: bool,
     /// The membership generation of each node, which changes when its daemon is restarted.
     pub generations: BTreeMap<String, u64>,
+    /// The nodes whose present daemon has not finished probing. The cluster state shows what they ran before.
+    pub unprobed_nodes: BTreeSet<String>,
     /// True if this node has left the cluster cleanly, and has not joined again.
     pub has_left: bool,
     /// True while the merge of a diverged epoch may still restore groups that are missing from this status.

@@ -46,6 +46,17 @@ fn ping_views(cluster: &Cluster, now: Timestamp) -> Vec<PingView> {
     cluster.connectivity().ping_target_states(now, deadping).into_iter().map(view).collect()
 }
 
+/// Returns the names of the members whose present daemon has not finished probing.
+fn unprobed_nodes(cluster: &Cluster) -> BTreeSet<String> {
+    let members = cluster.cluster_state().into_iter().flat_map(|state| &state.nodes);
+    let unprobed = members.filter(|(name, node)| {
+        let present = cluster.members().peer(name).and_then(|peer| peer.incarnation);
+        node.member == hearth_cib::MemberState::Admitted
+            && (!node.has_probed || present.is_some_and(|it| it != node.incarnation))
+    });
+    unprobed.map(|(name, _)| name.to_string()).collect()
+}
+
 /// Returns the groups that have been assigned since this node joined, for [`InternalStatus::assigned_since_join`].
 fn assigned_since_join(cluster: &Cluster) -> BTreeSet<String> {
     let Some((state, (_, joined))) = cluster.cluster_state().zip(cluster.generations().get(cluster.local())) else {
@@ -146,6 +157,7 @@ impl ReportContext<'_> {
             generations: (state.into_iter().flat_map(|state| &state.nodes))
                 .map(|(name, node)| (name.to_string(), node.generation.0))
                 .collect(),
+            unprobed_nodes: unprobed_nodes(self.cluster),
             has_left: member.is_some_and(|node| node.member == hearth_cib::MemberState::Left),
             service: service_sentence,
             details,

@@ -178,10 +178,12 @@ fn describe_unclean_nodes(status: &Status) -> Option<String> {
 /// Returns sentences about the newest failure that has not been cleared.
 fn describe_past_failures(failures: &[FailureView]) -> Option<String> {
     let FailureView { resource, action, node, message, .. } = failures.first()?;
+    let (outcome, message) =
+        message.strip_prefix("had to be forced: ").map_or(("failed", &**message), |rest| ("had to be forced", rest));
     let reason = Some(summarize_failure(message)).filter(|text| !text.is_empty()).map(|text| format!(" ({text})"));
     let more = if failures.len() > 1 { format!(", one of {} failures", failures.len()) } else { String::new() };
     Some(format!(
-        "The {action} of {resource} failed on {node}{}{more}. Fix the cause, then run `hearth clear {resource}`.",
+        "The {action} of {resource} {outcome} on {node}{}{more}. Fix the cause, then run `hearth clear {resource}`.",
         reason.unwrap_or_default()
     ))
 }

@@ -3,7 +3,7 @@
 //!
 //! This is done outside the controller, because the forecast of a large cluster takes too long for its thread.
 
-use hearth_api::{GroupHealth, GroupView, LinkState, NodeState, Status};
+use hearth_api::{GroupHealth, GroupView, LinkState, NodeState, RunState, Status};
 use hearth_controller::{Condition, Input};
 use hearth_types::Timestamp;
 use std::collections::BTreeMap;
@@ -125,7 +125,17 @@ fn group_finding(status: &Status, group: &GroupView) -> ConditionFinding {
         // This node left while the group was running elsewhere. It may have been removed from the cluster since.
         (_, Some(_)) if status.internal.has_left => ConditionFinding::Unknown,
         (Some(GroupHealth::Failed), _) if status.maintenance.is_empty() || has_run() => {
-            let state = if status.quorum { "is down" } else { "may be down" };
+            let members = Vec::from_iter(status.resources.iter().filter(|member| member.group == group.id));
+            let services = || members.iter().filter(|member| !member.id.starts_with("check::"));
+            let state = match status.quorum {
+                false => "may be down",
+                true if services().count() < members.len()
+                    && services().all(|member| member.state == RunState::Started) =>
+                {
+                    "is failing its check"
+                }
+                true => "is down",
+            };
             ConditionFinding::Holds(format!("{label} {state}: {}.", group.reason.trim_end_matches('.')))
         }
         (Some(GroupHealth::Ok | GroupHealth::Unmanaged), Some(node)) => {

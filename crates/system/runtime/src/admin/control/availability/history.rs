@@ -27,6 +27,9 @@ pub(super) struct GroupHistory {
     /// The location at which this daemon last saw the group.
     #[serde(skip)]
     pub last_location: Option<Location>,
+    /// The time of the last observation before this node was off or frozen, until it has seen the group again.
+    #[serde(skip)]
+    pub unobserved_since_ms: Option<u64>,
     /// The enabled members that the group had when this daemon last saw it running.
     #[serde(skip)]
     pub last_members: Vec<String>,
@@ -77,10 +80,10 @@ pub(super) enum Location {
 impl Location {
     /// Returns the location of a group, or `None` if its node is still `probing` it.
     pub(super) fn of_group(group: &GroupView, probing: &BTreeSet<&str>) -> Option<Location> {
-        if let (RunState::Started, Some(node)) = (&group.state, &group.node) {
-            return Some(Location::Node(node.clone()));
-        }
-        (!probing.contains(&*group.id)).then_some(Location::Nowhere)
+        (!probing.contains(&*group.id)).then(|| match (&group.state, &group.node) {
+            (RunState::Started, Some(node)) => Location::Node(node.clone()),
+            _ => Location::Nowhere,
+        })
     }
 }
 
@@ -89,11 +92,12 @@ impl GroupHistory {
         GroupHistory { since_ms, last_location: Some(location), last_members, ..GroupHistory::default() }
     }
 
-    /// Returns true if a group is incomplete only because members were added or enabled.
+    /// Returns true if a group is incomplete only because members were added or enabled, or a check was replaced.
     pub(super) fn is_only_growing(&self, group: &GroupView, status: &Status) -> bool {
         let is_here = matches!(&self.last_location, Some(Location::Node(node)) if group.node.as_ref() == Some(node));
         let keeps_old_members = || {
-            let old: BTreeSet<&String> = self.last_members.iter().collect();
+            let is_removed_check = |id: &String| id.starts_with("check::") && !group.resources.contains(id);
+            let old: BTreeSet<&String> = self.last_members.iter().filter(|id| !is_removed_check(id)).collect();
             let members = status.resources.iter().filter(|member| member.group == group.id);
             // A new member other than an address restarts the later ones, which only their node sees.
             let kept = members.take_while(|member| old.contains(&member.id) || member.gate.is_some());
@@ -108,7 +112,7 @@ impl GroupHistory {
     /// Stops tracking a clone instance that its clone does not currently need, and keeps its history. Returns true if
     /// this ended an outage.
     pub(super) fn suspend_tracking(&mut self, now_ms: u64) -> bool {
-        (self.last_location, self.cause_kind, self.presumed) = (None, None, None);
+        (self.last_location, self.cause_kind, self.presumed, self.unobserved_since_ms) = (None, None, None, None);
         let open = self.outages.last_mut().filter(|outage| outage.to_ms.is_none());
         open.map(|outage| outage.to_ms = Some(now_ms.max(outage.from_ms))).is_some()
     }

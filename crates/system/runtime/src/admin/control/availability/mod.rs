@@ -165,7 +165,18 @@ fn probing_groups(status: &Status) -> BTreeSet<&str> {
         .resources
         .iter()
         .filter(|resource| resource.state == RunState::Unknown && resource.node.as_ref().is_some_and(is_online));
-    unknown.map(|resource| resource.group.as_str()).collect()
+    let is_unconfirmed = |group: &&GroupView| {
+        group.state == RunState::Started
+            && group.node.as_ref().is_some_and(|node| status.internal.unprobed_nodes.contains(node))
+    };
+    let unconfirmed = status.groups.iter().filter(is_unconfirmed).map(|group| group.id.as_str());
+    unknown.map(|resource| resource.group.as_str()).chain(unconfirmed).collect()
+}
+
+/// Returns the time of a node's last heartbeat in milliseconds since 1970. Its groups count as running until then.
+fn last_heartbeat_ms(status: &Status, name: &str) -> u64 {
+    let node = status.nodes.iter().find(|node| node.name == name);
+    status.wall_ms.saturating_sub(node.and_then(|node| node.heard_ms).unwrap_or(0))
 }
 
 /// The availability history of all groups, as stored in the state directory.
@@ -243,25 +254,28 @@ impl Availability {
         has_moved
     }
 
+    /// Renames and deletes histories as the configuration requires. Returns true if any has changed.
+    fn follow_configuration(&mut self, status: &Status) -> bool {
+        let is_renamed = self.follow_renamed_groups(status);
+        let group_count = self.groups.len();
+        let configured: BTreeSet<&String> = status.groups.iter().map(|group| &group.id).collect();
+        self.groups.retain(|id, _| configured.contains(id));
+        is_renamed || self.groups.len() != group_count
+    }
+
     /// Records the current state of the groups. Returns true if the history has changed and should be saved.
     pub(crate) fn observe(&mut self, status: &Status) -> bool {
         let now_ms = status.wall_ms;
         // Tolerate a wall clock that was set back.
         let last_seen_ms = self.seen_ms.min(now_ms);
 
-        let is_renamed = !status.internal.is_merging && self.follow_renamed_groups(status);
-        let group_count = self.groups.len();
-        let configured: BTreeSet<&String> = status.groups.iter().map(|group| &group.id).collect();
-        self.groups.retain(|id, _| configured.contains(id) || status.internal.is_merging);
-        let mut changed = is_renamed || self.groups.len() != group_count;
-
+        let mut changed = !status.internal.is_merging && self.follow_configuration(status);
         let has_resumed = !std::mem::replace(&mut self.has_observed, true);
+        for history in self.groups.values_mut().filter(|_| has_resumed) {
+            history.unobserved_since_ms.get_or_insert(last_seen_ms);
+        }
         let is_any_node_offline = status.nodes.iter().any(|node| !node.online);
-        // A group counts as running until the last heartbeat of its node.
-        let last_heartbeat_ms = |name: &String| {
-            let node = status.nodes.iter().find(|node| node.name == *name);
-            now_ms.saturating_sub(node.and_then(|node| node.heard_ms).unwrap_or(0))
-        };
+        let last_heartbeat_ms = |name: &String| last_heartbeat_ms(status, name);
         let (probing, previous_index) = (probing_groups(status), std::mem::replace(&mut self.applied, status.applied));
         let is_new = |incident: &&Incident| incident.ended_at.is_none_or(|index| index > previous_index);
         let disabled: BTreeSet<&String> = status.resources.iter().filter(|it| it.disabled).map(|it| &it.id).collect();
@@ -281,6 +295,10 @@ impl Availability {
                 }
                 continue;
             };
+            // A group that was still being probed at the first observation has been unobserved for longer.
+            let unobserved_since_ms = history.unobserved_since_ms.take();
+            let (has_resumed, last_seen_ms) =
+                (unobserved_since_ms.is_some(), unobserved_since_ms.unwrap_or(last_seen_ms));
             if location != Location::Nowhere {
                 history.last_members = enabled_members(group);
             } else if history.is_only_growing(group, status) {

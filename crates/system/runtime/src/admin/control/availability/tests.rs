@@ -308,6 +308,18 @@ fn group_that_is_down_after_a_restart_was_down_since_the_last_observation() {
     assert_eq!(availability.views(START_MS + 12 * HOUR_MS)[0].year, 0.75);
 }
 
+#[test]
+fn a_blackout_counts_although_the_saved_state_shows_the_group_as_running() {
+    let mut availability = Availability::default();
+    availability.observe(&status_at(0, "started", "web1"));
+    let (mut availability, mut booted) = (after_restart(availability, 1), status_at(3, "started", "web1"));
+    booted.internal.unprobed_nodes.insert("web1".into());
+    for status in [booted, status_at(3, "starting", "web1"), status_at(4, "started", "web1")] {
+        availability.observe(&status);
+    }
+    assert_eq!(availability.views(START_MS + 4 * HOUR_MS)[0].year, 0.25);
+}
+
 /// Harm: the group has started again before this node's first evaluation, and a blackout of the cluster counts as
 /// uptime.
 #[test]
