@@ -152,9 +152,11 @@ impl RingWriter {
         self.head.initial_state = InitialState::checkpoint(checkpoint);
 
         self.file_number += 1;
+        // The new file also needs room for its checkpoint, which is about as large as the last one, and for a last input.
+        let reserved_bytes = (2 * self.header_bytes).min(self.max_bytes / FILES_PER_RING);
         self.writer = create_part(
             &self.directory,
-            self.max_bytes,
+            self.max_bytes - reserved_bytes,
             self.file_number,
             &self.head,
             self.must_encrypt.load(Ordering::Relaxed),
