@@ -85,9 +85,6 @@ pub(super) struct LostSplit {
     /// True if the time with two possible owners was reported before all local resources had stopped.
     #[serde(rename = "told")]
     pub overlap_reported: bool,
-    /// True while this node has only resources that it has not probed yet, so that there may have been no overlap.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_unconfirmed: bool,
 }
 
 /// The peer that has continued without this node.
@@ -495,8 +492,6 @@ impl EpochState {
                 lost_at: now,
                 peer: peer.clone(),
                 overlap_reported: false,
-                is_unconfirmed: !resources.executor().has_active_resources()
-                    && lease.last_held_resources_at() <= alone_since,
             });
         } else if has_diverged && lease.last_held_resources_at() > alone_since {
             // This node lost its lease and stopped before it learned of the other epoch. Until then, both nodes served.
@@ -548,10 +543,12 @@ impl EpochState {
     /// Completes a split-brain that this node has lost. Once every local resource has stopped, reports for how long the
     /// resources may have had two owners.
     pub(super) fn finish_lost_split(&mut self, cx: &mut Context<'_>, resources: &Resources) {
-        let Some(split) = &mut self.lost_split else { return };
-        split.is_unconfirmed &= !resources.executor().has_active_resources();
-        let is_over = !resources.executor().may_have_active_resources();
-        let Some(split) = self.lost_split.take_if(|_| is_over).filter(|split| !split.is_unconfirmed) else { return };
+        let Some(split) = self.lost_split.clone() else { return };
+        if resources.executor().may_have_active_resources() {
+            return;
+        }
+
+        self.lost_split = None;
         let overlap = cx.now.since(split.overlap_began_at);
         self.report_overlap(cx, &split.peer, overlap);
     }

@@ -90,7 +90,7 @@ pub(crate) struct Lease {
     #[serde(default)]
     #[serde(rename = "served_unheard_until")]
     served_without_peers_until: Timestamp,
-    /// The last time at which any local resource was not confirmed stopped. Zero until one is known to be active.
+    /// The last time at which any local resource was not confirmed stopped.
     #[serde(rename = "held_until")]
     last_held_resources_at: Timestamp,
     /// The time for which nothing had run on this node when this daemon started, if the previous daemon stopped
@@ -414,8 +414,7 @@ impl Lease {
         self.suspects_takeover = self.suspects_takeover && cx.cluster.describe_possible_successor(now).is_some();
 
         let holding = resources.executor().may_have_active_resources();
-        let has_held = || self.last_held_resources_at > Timestamp::ZERO || resources.executor().has_active_resources();
-        if (holding || self.holds_resources) && has_held() {
+        if holding || self.holds_resources {
             self.last_held_resources_at = now;
         }
         self.holds_resources = holding;

@@ -97,21 +97,6 @@ fn a_restart_of_the_daemon_alone_is_no_interruption() {
     assert_eq!(cluster.status(B).internal.incidents.get(IP), None);
 }
 
-/// Harm: an operator compares the data of two nodes that have never served at the same time.
-#[test]
-fn a_node_that_has_started_nothing_since_its_boot_reports_no_overlap() {
-    let mut cluster = serving_pair();
-    cluster.act(&Act::Stop(B));
-    cluster.run(ms(3000));
-    cluster.power_off(A);
-    cluster.start(B);
-    cluster.wait_for(ms(60_000), "web is running on b", |cluster| cluster.is_running(B, "web"));
-    cluster.start(A);
-    cluster.run(ms(10_000));
-    let count = |name: &str| cluster.events(A).filter(|(_, event)| event.name == name).count();
-    assert_eq!((count("split-found"), count("two-owners-possible")), (1, 0), "{}", cluster.report());
-}
-
 #[test]
 fn an_owner_that_boots_without_a_network_reports_no_start() {
     let mut cluster = serving_pair();
