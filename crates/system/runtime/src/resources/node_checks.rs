@@ -56,8 +56,8 @@ impl NodeChecks {
 
 /// Runs the check `name`, which is `token` on this node, and reports its results to the core loop.
 ///
-/// At shutdown, systemd may stop the checked service before hearthd. That is no fault, so the daemon then begins its own
-/// shutdown, which moves the groups away.
+/// At shutdown, systemd may stop the checked service before hearthd. That is not a fault, so the daemon then begins its
+/// own shutdown, which moves the groups away.
 async fn watch_check(
     scripts: watch::Receiver<Arc<Scripts>>,
     (name, token): (String, String),

@@ -141,7 +141,7 @@ impl GroupHistory {
         self.cause_kind = (node.is_some() || is_decided).then_some(IncidentKind::Unknown);
 
         let detection_ms = incident.filter(|_| node.is_some()).map_or(0, |incident| incident.detection_ms);
-        // A node that has rebooted cannot know when its outage began.
+        // The owner may have rebooted and missed the beginning of the outage, so this node reports it.
         self.has_correction |= detection_ms > 0 && node.as_ref() != Some(&status.local);
         let up_since_ms = self.outages.last().and_then(|last| last.to_ms).unwrap_or(self.since_ms);
         let from_ms = from_ms.saturating_sub(detection_ms).max(up_since_ms.min(from_ms));
