@@ -310,9 +310,13 @@ async fn status_after_failed_stop(operation: &ScriptOperation<'_>, timeout: Dura
     match operation.query_status(timeout, cancel).await {
         Ok((response, _)) if response.verdict == StatusVerdict::Running => OpOutcome::Ok,
         Ok((response, _)) if operation.is_stopped_by(&response) => OpOutcome::NotRunning,
+        // A script that cannot run has no usable status either. Blocking the group after its processes were killed
+        // would leave the service down on all nodes.
+        Ok((response, _)) if response.verdict == StatusVerdict::Broken && !record.is_untraceable() => {
+            OpOutcome::NotRunning
+        }
+        Err(OpOutcome::Failed { code: Some(NOT_INSTALLED), .. }) if !record.is_untraceable() => OpOutcome::NotRunning,
         Ok((_, finished)) => operation.unconfirmed_outcome(&finished),
-        // A script that cannot be executed has not started anything either.
-        Err(OpOutcome::Failed { code: Some(NOT_INSTALLED), .. }) if !record.is_started => OpOutcome::NotRunning,
         Err(outcome) => outcome,
     }
 }

@@ -123,6 +123,26 @@ esac"#;
     assert_ne!(site.run(heartbeat_request(OpAction::Probe, "db", &[])).await, OpOutcome::Ok);
 }
 
+/// Harm: a move kills a healthy service, and then starts it nowhere, because its script has broken since the start.
+#[tokio::test]
+async fn service_with_a_broken_script_is_stopped_when_its_processes_have_exited() {
+    let body = r#"case $1 in
+start) setsid sleep 600 >/dev/null 2>&1 & : >"$SITE/up" ;;
+status) [ -e "$SITE/up" ] && echo running || echo stopped ;;
+"#;
+    for first_lines in ["#!/bin/sh", "#!/bin/sh\n. /no/such/settings", "#!/no/such/shell"] {
+        let site = TestSite::new();
+        site.write_script("db", &format!("{body}esac"));
+        assert_eq!(site.run(heartbeat_request(OpAction::Start, "db", &[])).await, OpOutcome::Ok);
+        write_program(&site.dir.path().join("resource.d/db"), &format!("{first_lines}\n{body}"));
+        for action in [OpAction::Stop, OpAction::Probe] {
+            let expected = if action == OpAction::Stop { OpOutcome::Ok } else { OpOutcome::NotRunning };
+            assert_eq!(site.run(short_request(action, "db")).await, expected, "{first_lines}");
+            assert!(site.processes().is_empty(), "{first_lines}");
+        }
+    }
+}
+
 /// Harm: a crashed service blocks its group, because its stop fails without a process, and its status is then silent.
 #[tokio::test]
 async fn crashed_service_is_stopped_although_its_script_does_not_confirm_that() {
