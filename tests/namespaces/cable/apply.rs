@@ -468,6 +468,26 @@ fn scripts_reach_every_node_unless_they_differ_on_purpose() {
     assert!(script("b", "server").ends_with("# only on b\n"));
 }
 
+/// Harm: the plan promises that nothing starts, and the repaired script then starts its group.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_plan_counts_on_the_scripts_that_it_copies() {
+    let testbed = start_with_server();
+    let script = testbed.cluster.lab.host_dir("a").join("ha.d/resource.d/mail");
+    std::fs::write(&script, SERVER_SCRIPT.replace("/port", "/mail-port")).unwrap();
+    edit_config(&testbed, "a", "haresources", |text| text + "a 10.77.0.51/24/eth0 mail::one\n");
+    // A start that has failed on b would keep the group from there until it is cleared.
+    run_hearth(&testbed, "b", &["node", "drain"], 0);
+    run_hearth(&testbed, "a", &["apply", "--yes"], 2);
+    testbed.wait_for_status("a", "b lacks the script", |status| !status.nodes[1].missing_agents.is_empty());
+    run_hearth(&testbed, "b", &["node", "online"], 0);
+
+    std::fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    let output = run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    assert!(output.contains("start mail::one on b"), "{output}");
+    await_groups(&testbed, "a", 2);
+}
+
 /// Harm: a standby that was not reloaded takes a group over without its hook, under a healthy status.
 #[test]
 #[ignore = "needs root: ./run test"]

@@ -355,6 +355,20 @@ fn new_check_that_fails_on_every_node_is_refused() {
     testbed.wait_until_served_by("b", set_flag(&testbed, "a", "sick", true));
 }
 
+/// Harm: a new virtual IP is applied, and seconds later its group fails on all nodes, because the check still has the old one.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn removal_of_an_address_that_a_check_tests_is_refused() {
+    let line = |ip: &str, tested: &str| format!("{ip}/24/eth0 check::true::-s::http://{tested}:8080/");
+    let testbed = new_pair(&line("10.77.0.50", "10.77.0.50"), "").start_all();
+    let apply = |line: String, code| {
+        std::fs::write(testbed.cluster.lab.host_dir("a").join("ha.d/haresources"), format!("a {line}\n")).unwrap();
+        crate::apply::run_hearth(&testbed, "a", &["apply", "--yes"], code)
+    };
+    assert!(apply(line("10.77.0.5", "10.77.0.50"), 6).contains("this change removes 10.77.0.50, but check::"));
+    apply(line("10.77.0.5", "10.77.0.5"), 0);
+}
+
 /// Harm: the group stays for a minute on a node where nothing could be restarted.
 #[test]
 #[ignore = "needs root: ./run test"]

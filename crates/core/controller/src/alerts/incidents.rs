@@ -215,9 +215,10 @@ fn describe_command(
     if state.placements.get(&group.id).is_some_and(|placement| !placement.allows_node(node)) {
         return Some(decision.map_or_else(|| "planned move".to_owned(), |reason| format!("planned move ({reason})")));
     }
-    let is_requested = state.model.is_witness(node)
-        || overrides.enabled_members(group).is_empty()
-        || group.resources.iter().any(|member| overrides.restarting.contains(&member.id));
+    if let Some(member) = group.resources.iter().find(|member| overrides.restarting.contains(&member.id)) {
+        return decision.map(|_| format!("{} was restarted", member.id));
+    }
+    let is_requested = state.model.is_witness(node) || overrides.enabled_members(group).is_empty();
     decision.filter(|_| is_requested).map(str::to_owned)
 }
 

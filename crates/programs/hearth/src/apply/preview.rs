@@ -45,7 +45,7 @@ impl ChangePreview {
                 .iter()
                 .flat_map(|step| [format!("1. {step}"), "2. the new files".to_owned()])
                 .collect(),
-            plan: ChangePlan::compute(socket, directory, &config)?,
+            plan: ChangePlan::compute(socket, directory, &config, &review.copies)?,
             failover: with_other_nodes.map(|old| compare_failover(&old, &config).lines).unwrap_or_default(),
             notes: caveats(review, &restart_reasons),
             restart_reasons,

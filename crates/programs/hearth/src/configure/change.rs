@@ -347,7 +347,7 @@ impl<'a> CrmChange<'a> {
             return Ok(None);
         }
 
-        let plan = ChangePlan::compute(self.socket, self.directory, &checked.config)?;
+        let plan = ChangePlan::compute(self.socket, self.directory, &checked.config, &[])?;
         let descriptions: Vec<String> = differences.iter().map(describe_difference).collect();
         let mut text = format!("changes   {}\n", descriptions.join("\n          "));
         text.push_str(&plan.text());

@@ -35,13 +35,20 @@ pub(crate) struct ChangePlan {
 }
 
 impl ChangePlan {
-    /// Returns the plan for loading `config`. `directory` holds the configuration files.
+    /// Returns the plan for loading `config`. `directory` holds the configuration files. `copies` are the files in it that the change
+    /// installs, each with its nodes.
     ///
     /// # Errors
     /// Fails if no daemon responds. A daemon that withholds its state is not an error: the plan then explains why it is
     /// unknown.
-    pub(crate) fn compute(socket: &Path, directory: &Path, config: &Config) -> Result<ChangePlan, CliError> {
-        compute_plan(socket, directory, config)
+    pub(crate) fn compute(
+        socket: &Path,
+        directory: &Path,
+        config: &Config,
+        copies: &[(String, Vec<String>)],
+    ) -> Result<ChangePlan, CliError> {
+        let state = live_state(socket)?.map(|state| with_installed_scripts(state, config, copies));
+        compute_plan(socket, directory, config, state)
     }
 
     /// Refuses a plan that leaves a running group without a node, unless it `is_forced`.
@@ -61,10 +68,27 @@ impl ChangePlan {
     }
 }
 
-fn compute_plan(socket: &Path, directory: &Path, config: &Config) -> Result<ChangePlan, CliError> {
+/// Returns the state in which no node lacks a script that the change copies. Its source has it too, even if hearthd has not noticed that yet.
+fn with_installed_scripts(mut state: InitialState, config: &Config, copies: &[(String, Vec<String>)]) -> InitialState {
+    let is_copied =
+        |spec: &ResourceSpec| copies.iter().any(|(path, _)| path.strip_prefix("resource.d/") == Some(&spec.agent));
+    for (_, spec) in config.resources.resources().filter(|(_, spec)| is_copied(spec)) {
+        for node in state.cluster_state.nodes.values_mut() {
+            node.unservable_resources.remove(&spec.id);
+        }
+    }
+    state
+}
+
+fn compute_plan(
+    socket: &Path,
+    directory: &Path,
+    config: &Config,
+    state: anyhow::Result<InitialState>,
+) -> Result<ChangePlan, CliError> {
     let can_reload = |spec: &ResourceSpec, changed: &[String]| files::can_reload(directory, spec, changed);
     let mut stranded_groups = Vec::new();
-    let trace = live_state(socket)?.and_then(|state| {
+    let trace = state.and_then(|state| {
         stranded_groups = hearth_forecast::groups_stranded_by(&state.cluster_state, &state.view, config);
         dry_run(&state, &[DryRunEvent::Configure(config)], &can_reload)
             .map_err(|reason| anyhow!("the cluster will refuse this change: {reason:#}"))

@@ -4,8 +4,10 @@ use super::cluster::{ClusterClient, poll_until_ok};
 use super::proposal::Proposal;
 use super::transition::Transition;
 use hearth_api::{CONFIG_BYTES_MAX, ChangeError, ConfigFiles, FileCheck};
-use hearth_config::NodeListChange;
+use hearth_config::{Config, NodeListChange};
 use hearth_types::NodeName;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 /// The time for which a change waits for the verdict on the previous one.
@@ -66,6 +68,25 @@ pub(super) fn reject_risky_change(checks: &[(String, FileCheck)], is_rollback: b
     {
         let text = format!("the new check {name} fails on every online node ({reason}), so its group could not run");
         return refusal(text, "correct the check or start what it tests".to_owned());
+    }
+    Ok(())
+}
+
+/// Refuses a change that removes a virtual IP which a check still tests. The check is not restarted, so it would fail only after
+/// the time for a revert, and then take its group down on every node.
+pub(super) fn reject_outdated_checks(old: &Config, new: &Config) -> Result<(), ChangeError> {
+    let virtual_ips = |config: &Config| -> BTreeSet<IpAddr> {
+        config.resources.resources().filter_map(|(_, spec)| Some(spec.address()?.ip)).collect()
+    };
+    let removed = &virtual_ips(old) - &virtual_ips(new);
+    for (_, check) in new.resources.resources().filter(|(_, spec)| spec.is_check()) {
+        let words = check.args.iter().flat_map(|argument| argument.split(['/', '[', ']', '@', '=']));
+        let mut ips =
+            words.filter_map(|word| word.parse().or_else(|_| word.parse().map(|it: SocketAddr| it.ip())).ok());
+        if let Some(ip) = ips.find(|ip| removed.contains(ip)) {
+            let text = format!("this change removes {ip}, but {} still tests that address", check.id);
+            return Err(ChangeError::refused(text).help("change the check too, or add --force"));
+        }
     }
     Ok(())
 }

@@ -2,7 +2,8 @@
 
 use super::cluster::ClusterClient;
 use super::guards::{
-    await_earlier_verdict, check_transition, reject_risky_change, require_nodes_accept, validate_files,
+    await_earlier_verdict, check_transition, reject_outdated_checks, reject_risky_change, require_nodes_accept,
+    validate_files,
 };
 use super::proposal::{Proposal, ProposalKind};
 use super::transition::{Transition, node_changes, plan_transition, require_matching_settings};
@@ -105,14 +106,15 @@ impl ReviewedChange {
     ) -> Result<(), ChangeError> {
         let (ChangeReview { history, files, previous, checks, .. }, new) = (&self.review, &self.config);
         let node_changes = node_changes(cluster, [previous, files]);
+        let old = cluster.parse_as(&history.local, previous);
         if !options.force {
             reject_risky_change(checks, matches!(kind, ProposalKind::Rollback(_)))?;
+            old.as_ref().map_or(Ok(()), |old| reject_outdated_checks(old, new))?;
             require_matching_settings(&node_changes)?;
         }
         // The `ucast` lines of a node that joins or has left concern no member.
         let transition = plan_transition(&node_changes, previous).filter(|_| kind != ProposalKind::NodeList);
 
-        let old = cluster.parse_as(&history.local, previous);
         let changes_nodes =
             kind == ProposalKind::NodeList || old.as_ref().is_some_and(|old| old.cluster.nodes != new.cluster.nodes);
         let has_other_steps = changes_nodes || checks.iter().any(|(_, check)| !check.needs_restart.is_empty());
