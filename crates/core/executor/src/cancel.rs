@@ -6,6 +6,7 @@
 
 use alloc::vec::Vec;
 use hearth_cib::ClusterState;
+use hearth_model::graph::Action;
 use hearth_types::{NodeName, OpAction, ResourceId};
 
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
@@ -54,8 +55,13 @@ impl Executor {
             OpAction::Monitor => self.is_about_to_stop(&resource.spec.id, evaluation),
             // The result does not matter, because the resource will be started.
             OpAction::Probe => resource.is_reprobing() && intent == ResourceIntent::Run,
-            // Adding an address or waiting for a check can be cancelled without leaving partial changes.
-            OpAction::Start if resource.is_address() || resource.spec.is_check() => intent != ResourceIntent::Run,
+            // Adding an address or waiting for a check can be cancelled without leaving partial changes. A check that waits
+            // for a service that has died would delay the restart of that service until its timeout.
+            OpAction::Start if resource.is_address() => intent != ResourceIntent::Run,
+            OpAction::Start if resource.spec.is_check() => {
+                let stop = self.index.actions.pending(&resource.spec.id, &self.local, Action::Stop);
+                intent != ResourceIntent::Run || stop.is_some_and(|stop| stop.is_released)
+            }
             OpAction::Start if self.is_delayed_start_revoked(resource) => true,
             OpAction::Start | OpAction::MigrateFrom => {
                 intent != ResourceIntent::Run && self.is_unsafe_to_continue(resource)

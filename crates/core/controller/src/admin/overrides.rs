@@ -173,7 +173,10 @@ pub(crate) fn resource_command(
                 ));
             }
             check_restartable(cluster, state, &ids)?;
-            let groups = state.running_groups().map(|group| group.id.clone()).collect();
+            let is_awaited = |group: &&GroupSpec| {
+                state.is_running(group) || group.resources.iter().any(|member| ids.contains(&member.id))
+            };
+            let groups = state.model.groups.iter().filter(is_awaited).map(|group| group.id.clone()).collect();
             Ok(OverrideCommand { change: Override::Restart(ids), groups, may_undo: false })
         }
     }

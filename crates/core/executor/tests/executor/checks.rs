@@ -32,6 +32,24 @@ fn a_failed_check_restarts_the_services_before_it() {
     assert_eq!(fixture.cluster_state.failure_count(&"web".into(), &LOCAL_NODE.into(), OpAction::Monitor), 0);
 }
 
+/// Harm: a service that exits right after its start stays down for as long as its check may wait.
+#[test]
+fn a_starting_check_does_not_delay_the_restart_of_its_service() {
+    let mut fixture = ExecutorFixture::probed(&["web check"]);
+    fixture.assign("web");
+    fixture.finish_op("start web", None);
+    while !fixture.pending_ops().contains(&"monitor web".to_owned()) {
+        assert!(fixture.advance_to_deadline(), "web is never monitored");
+    }
+    assert!(fixture.cancelled_ops.is_empty());
+
+    fixture.fail_op("monitor web");
+    assert_eq!(fixture.cancelled_ops.len(), 1);
+    fixture.op_history.clear();
+    fixture.run_until_idle();
+    assert_eq!(non_monitor_actions(&fixture), ["stop check", "stop web", "start web", "start check"]);
+}
+
 /// Harm: the database is restarted each time that the web server in front of it hangs.
 #[test]
 fn a_service_with_its_own_check_is_not_restarted() {
