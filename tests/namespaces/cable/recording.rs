@@ -47,6 +47,23 @@ fn assert_replay_matches(testbed: &Testbed, name: &str, reported: &[String]) {
     }
 }
 
+/// Harm: the recording of every pair from `hearth setup` replays differently, because the nodes compare unrecorded settings.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn recording_with_local_settings_replays_exactly_and_omits_their_arguments() {
+    let haresources = "a name::shop 10.77.0.50/24/eth0 ready::true::hunter2 notify::script:report\n".into();
+    let mut files = hearth_lab::ConfigFiles { haresources, ..Default::default() };
+    files.ha_cf.push_str("script report /bin/true hunter2\n");
+    let testbed = Testbed::new_pair(files, crate::testbed::ECHO_PORT).start_all();
+    for name in ["a", "b"] {
+        let reported = parse_events(&testbed.cluster.run_hearth(name, &["timeline", "--json"]).unwrap());
+        assert_replay_matches(&testbed, name, &reported);
+        for file in std::fs::read_dir(recording_dir(&testbed, name)).unwrap() {
+            assert!(!std::fs::read(file.unwrap().path()).unwrap().windows(7).any(|window| window == b"hunter2"));
+        }
+    }
+}
+
 #[test]
 #[ignore = "needs root: ./run test"]
 fn recordings_of_both_sides_of_a_takeover_replay_event_for_event() {

@@ -37,9 +37,9 @@ pub struct Config {
     pub names: BTreeMap<hearth_types::GroupId, String>,
     /// The programs of `notify::`. They are local, and not part of the digest.
     pub hooks: BTreeMap<hearth_types::GroupId, Vec<Hook>>,
-    /// The `ready::` words of each group. They decide nothing, so they are neither recorded nor part of the digest.
+    /// The `ready::` words of each group. They may contain passwords, so only their number is recorded.
     pub readiness_tests: BTreeMap<hearth_types::GroupId, Vec<String>>,
-    /// The `script` lines of ha.cf for all nodes. They may contain passwords, so they are not recorded.
+    /// The `script` lines of ha.cf for all nodes. They may contain passwords, so only their names and programs are recorded.
     pub scripts: Vec<NamedScript>,
     /// How clients reach the virtual IPs, and how they learn of a move.
     pub addressing: crate::Addressing,

@@ -9,8 +9,12 @@ use alloc::vec::Vec;
 use hearth_crm::GraphSource;
 use hearth_model::graph::Graph;
 use hearth_model::{CompiledModel, Rules};
+use hearth_types::named_script::NamedScript;
 use hearth_types::{FailurePolicy, GroupId, MountPolicy, ResourceModel};
 use serde::{Deserialize, Serialize};
+
+/// The most tests that are restored for a group, so that a damaged recording cannot exhaust the memory.
+const MAX_READINESS_TESTS: usize = 1024;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct RecordedConfig {
@@ -32,6 +36,12 @@ pub(super) struct RecordedConfig {
     hooks: BTreeMap<GroupId, Vec<Hook>>,
     #[serde(default, skip_serializing_if = "Addressing::is_default")]
     addressing: Addressing,
+    /// The number of `ready::` tests of each group. The tests themselves may contain passwords.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    readiness_test_counts: BTreeMap<GroupId, usize>,
+    /// The name and the program of each `script` line, without its arguments.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    scripts: Vec<(String, String)>,
 }
 
 impl From<Config> for RecordedConfig {
@@ -46,8 +56,8 @@ impl From<Config> for RecordedConfig {
             hooks,
             addressing,
             configured_timeouts: _,
-            readiness_tests: _,
-            scripts: _,
+            readiness_tests,
+            scripts,
             keys: _,
         } = config;
         let CompiledModel { rules, graph, failure_policy } = model;
@@ -62,6 +72,8 @@ impl From<Config> for RecordedConfig {
             names,
             hooks,
             addressing,
+            readiness_test_counts: readiness_tests.into_iter().map(|(group, tests)| (group, tests.len())).collect(),
+            scripts: scripts.into_iter().map(|script| (script.name, script.program)).collect(),
         }
     }
 }
@@ -79,7 +91,11 @@ impl From<RecordedConfig> for Config {
             names,
             hooks,
             addressing,
+            readiness_test_counts,
+            scripts,
         } = recorded;
+        let placeholders = |count: usize| alloc::vec![String::new(); count.min(MAX_READINESS_TESTS)];
+        let to_script = |(name, program)| NamedScript { name, program, ..NamedScript::default() };
         let model = CompiledModel { rules, graph, failure_policy };
         Config {
             cluster,
@@ -91,8 +107,8 @@ impl From<RecordedConfig> for Config {
             hooks,
             addressing,
             configured_timeouts: Default::default(),
-            readiness_tests: Default::default(),
-            scripts: Default::default(),
+            readiness_tests: readiness_test_counts.into_iter().map(|(id, count)| (id, placeholders(count))).collect(),
+            scripts: scripts.into_iter().map(to_script).collect(),
             keys: Keys::default(),
         }
     }

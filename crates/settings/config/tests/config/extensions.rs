@@ -20,6 +20,19 @@ fn valid_config(parsed: ParseResult) -> Config {
     parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics))
 }
 
+/// Harm: a replay differs from its recording, because the nodes publish a digest of these settings.
+#[test]
+fn a_recorded_configuration_keeps_the_digest_of_its_tests_and_scripts() {
+    let line = "alpha 192.0.2.8/24/eth0 ready::true::hunter2 needs::script:proxy";
+    let config = valid_config(parse_files("script proxy /bin/true hunter2", line, None));
+    let recorded = serde_json::to_string(&config).unwrap();
+    let stored_members = r#""readiness_test_counts":{"192.0.2.8/24/eth0":1},"scripts":[["proxy","/bin/true"]]}"#;
+    assert!(recorded.ends_with(stored_members) && !recorded.contains("hunter2"), "{recorded}");
+
+    let digest = hearth_config::local_settings_digest;
+    assert_eq!(digest(&serde_json::from_str(&recorded).unwrap()), digest(&config));
+}
+
 /// Harm: the converted group no longer follows its service, or no longer notifies the provider of a move.
 #[test]
 fn the_translation_of_a_line_keeps_its_checks_hooks_and_providers() {
