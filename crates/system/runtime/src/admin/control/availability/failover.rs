@@ -26,10 +26,9 @@ struct Failover<'a> {
 }
 
 impl<'a> Failover<'a> {
-    /// Returns the latest failover among a group's outages, unless an unobserved outage may hide a later one.
+    /// Returns the latest failover among a group's outages.
     fn find_latest(group: &'a GroupView, outages: &'a [Outage]) -> Option<Failover<'a>> {
-        let observed = outages.iter().rev().take_while(|outage| outage.cause != UNOBSERVED_CAUSE);
-        observed.enumerate().find_map(|(index, outage)| {
+        outages.iter().rev().enumerate().find_map(|(index, outage)| {
             let (nodes, at_ms) = (outage.failover.as_ref()?, outage.to_ms?);
             Some(Failover {
                 group,
@@ -73,6 +72,11 @@ impl Availability {
             .iter()
             .max_by_key(|failover| (failover.at_ms < status.wall_ms + CLOCK_TOLERANCE_MS, failover.at_ms))
             .filter(|failover| failover.is_worth_reporting(status))?;
+        let may_hide_later_one = |outage: &Outage| outage.cause == UNOBSERVED_CAUSE && outage.from_ms >= latest.at_ms;
+        if self.groups.values().flat_map(|history| &history.outages).any(may_hide_later_one) {
+            return None;
+        }
+
         let is_same_incident = |failover: &&Failover<'_>| {
             failover.nodes.from == latest.nodes.from
                 && (latest.from_ms.saturating_sub(INCIDENT_TOLERANCE_MS)..=latest.at_ms).contains(&failover.at_ms)

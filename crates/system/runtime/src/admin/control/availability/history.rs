@@ -39,6 +39,9 @@ pub(super) struct GroupHistory {
     /// True if this node should report its outages although it is not the DC, because its peers have inaccurate ones.
     #[serde(skip)]
     pub has_correction: bool,
+    /// The start of an outage from just before this daemon's start. The previous daemon may have ended before it reported that.
+    #[serde(skip)]
+    pub inherited_outage_ms: Option<u64>,
     /// The kind of the last outage's cause, while its incident may still add to that cause.
     #[serde(skip)]
     pub cause_kind: Option<IncidentKind>,

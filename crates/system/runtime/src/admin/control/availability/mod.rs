@@ -216,7 +216,9 @@ impl Availability {
     pub(crate) fn open(state_dir: &Path) -> Availability {
         let text =
             std::fs::read_to_string(state_dir.join(FILE_NAME)).ok().and_then(|text| vault::decrypt(state_dir, text));
-        text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
+        let mut availability: Availability = text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+        availability.inherit_last_outages();
+        availability
     }
 
     fn set_paused(&mut self, is_paused: bool) {

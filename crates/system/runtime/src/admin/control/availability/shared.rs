@@ -37,6 +37,12 @@ impl Availability {
         let mut updates = Vec::new();
         for (group, history) in &mut self.groups {
             let is_over = history.outages.last().is_some_and(|last| last.to_ms.is_some());
+            if let Some(from_ms) = history.inherited_outage_ms.take_if(|_| is_over) {
+                let stored = status.attributes.iter().find(|it| is_outage_attribute(it) && it.name == *group);
+                let stored: Vec<Outage> =
+                    stored.and_then(|it| serde_json::from_str(&it.value).ok()).unwrap_or_default();
+                history.has_correction |= stored.iter().all(|outage| outage.to_ms < Some(from_ms));
+            }
             if is_over && (history.has_correction || (is_dc && history.has_unreported_outage)) {
                 (history.has_correction, history.has_unreported_outage) = (false, false);
                 updates.push((group.clone(), Some(history.recent_outages_json())));
@@ -57,6 +63,15 @@ impl Availability {
             .into_iter()
             .map(|(name, value)| Request::Attribute { of: scope(), name, value, delay_ms: ATTRIBUTE_DELAY_MS })
             .collect()
+    }
+
+    /// Notes the outages that the previous daemon observed in its last seconds. A peer that was booting then has missed them.
+    pub(super) fn inherit_last_outages(&mut self) {
+        let is_recent =
+            |outage: &&Outage| outage.to_ms.is_none_or(|end| self.seen_ms.saturating_sub(end) < RESTART_WINDOW_MS);
+        for history in self.groups.values_mut() {
+            history.inherited_outage_ms = history.outages.last().filter(is_recent).map(|outage| outage.from_ms);
+        }
     }
 
     /// Prepares a report of the latest outages if a peer's daemon was restarted. That daemon may have been killed before it
@@ -190,17 +205,33 @@ mod tests {
         assert_eq!(history.recent_outages_json(), json);
     }
 
+    fn status_with_report(outages: &[Outage]) -> Status {
+        let mut attribute = serde_json::to_value(AttributeScope::Set { set: ATTRIBUTE_SET.to_owned() }).unwrap();
+        attribute["name"] = "web".into();
+        attribute["value"] = serde_json::to_string(outages).unwrap().into();
+        Status { attributes: vec![serde_json::from_value(attribute).unwrap()], ..Status::default() }
+    }
+
     /// Merges an outage that a peer reports for the time from `off_ms` on, and returns the resulting outages.
     fn merge_report(known: Vec<Outage>, reported: Outage, off_ms: u64) -> Vec<Outage> {
         let mut availability = Availability::default();
         availability.groups.insert("web".into(), GroupHistory { outages: known, ..GroupHistory::default() });
-        let mut attribute = serde_json::to_value(AttributeScope::Set { set: ATTRIBUTE_SET.to_owned() }).unwrap();
-        attribute["name"] = "web".into();
-        attribute["value"] = serde_json::to_string(&[reported]).unwrap().into();
-
-        let status = Status { attributes: vec![serde_json::from_value(attribute).unwrap()], ..Status::default() };
-        assert!(availability.merge_reports(&status, (off_ms, 6000)));
+        assert!(availability.merge_reports(&status_with_report(&[reported]), (off_ms, 6000)));
         availability.groups["web"].outages.clone()
+    }
+
+    /// Harm: a node that was booting never learns of the move with which its peer shut down.
+    #[test]
+    fn outage_from_just_before_a_restart_is_reported_unless_it_is_stored() {
+        let outage = Outage { from_ms: 5000, to_ms: Some(6000), ..Outage::default() };
+        let reports = |seen_ms, stored: &[Outage]| {
+            let mut availability = Availability { seen_ms, ..Availability::default() };
+            let history = GroupHistory { outages: vec![outage.clone()], ..GroupHistory::default() };
+            availability.groups.insert("web".into(), history);
+            availability.inherit_last_outages();
+            availability.take_reports(&status_with_report(stored)).len()
+        };
+        assert_eq!([reports(6500, &[]), reports(6500, std::slice::from_ref(&outage)), reports(60_000, &[])], [1, 0, 0]);
     }
 
     /// Harm: the last move before a power failure disappears from the history, because the blackout begins where it ends.
