@@ -170,8 +170,6 @@ fn standby_remedy(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> O
     };
     Some(match state.nodes.get(node).and_then(unservable)?.address() {
         None => format!("Install or unmask it there; `hearth check` on {node} shows the cause."),
-        Some(_) => format!(
-            "Check the cable and the switch port of {node}. After a link has flapped, Hearth avoids it for up to 5 minutes, except in a failover."
-        ),
+        Some(_) => format!("Check the cable and the switch port of {node}."),
     })
 }

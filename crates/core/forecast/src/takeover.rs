@@ -1,15 +1,16 @@
 //! The cluster state that the surviving nodes would agree on after a node has lost its power or its daemon.
 
-use crate::readiness::{CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, Watchdog, failing_device};
+use crate::readiness::{CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, SETTLING_ATTRIBUTE, Watchdog, failing_device};
 use crate::{ForecastInputs, Risk};
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 use hearth_cib::{ClusterState, Entry, Voter};
 use hearth_config::{ClusterConfig, HeartbeatPath, tolerates_split};
 use hearth_fencer::{
     BlockedResources, ClusterSize, DiskLock, HostProbe, LocalFault, PeerEvidence, PingResult, TakeoverDecision,
     TakeoverPolicy, TakeoverSituation, WaitReason, decide_takeover,
 };
-use hearth_types::{NEWEST_WIRE_VERSION, NodeName, Timestamp};
+use hearth_types::{NEWEST_WIRE_VERSION, NodeName, ResourceId, Timestamp};
 
 /// A timestamp by which every timeout of the takeover decision has passed.
 const AFTER_TIMEOUTS: Timestamp = Timestamp(1);
@@ -58,6 +59,19 @@ pub(crate) fn state_after_confirm_off(state: &ClusterState, node: &NodeName) -> 
         &Entry::Fenced { node: node.clone(), generation, confirmation: "".into(), up_to_index, request: None },
     );
     after.wire_version = state.wire_version;
+
+    // The last node that is left does not wait for its link to settle (R-MEM-7).
+    let is_settling = |name: &NodeName| state.attribute(name, SETTLING_ATTRIBUTE).is_some();
+    let can_serve = |name: &&NodeName| {
+        after.is_admitted(name) && !state.model.is_witness(name) && !state.overrides.standby.contains_key(*name)
+    };
+    let survivors: Vec<&NodeName> = state.node_order.iter().filter(can_serve).collect();
+    if survivors.iter().all(|name| is_settling(name)) {
+        let is_address = |id: &ResourceId| state.model.resource(id).is_some_and(|(_, spec)| spec.address().is_some());
+        for (_, info) in after.nodes.iter_mut().filter(|(name, _)| survivors.contains(name)) {
+            info.unservable_resources.retain(|id| !is_address(id));
+        }
+    }
     after
 }
 

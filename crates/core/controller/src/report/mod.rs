@@ -223,22 +223,23 @@ impl ReportContext<'_> {
                 let is_new = self.cluster.cluster_state().is_some_and(|state| state.node_order.is_empty());
                 let consequence = if is_new { ", so this new cluster will not start anything" } else { "" };
                 notes.push(format!(
-                    "ha.cf on {name} differs from ha.cf here{consequence}. Give both the same nodes, ping nodes, fence devices \
+                    "The ha.cf that {name} has loaded differs from the one loaded here{consequence}. Give both the same nodes, ping nodes, fence devices \
                      and failover rules, and the same kinds of heartbeat paths in the same order, then run `hearth reload` on both."
                 ));
             }
             if heartbeat.config_digests.1 != self.cluster.digest().1 {
                 notes.push(format!(
-                    "haresources on {name} differs from haresources here: run `hearth apply` on the node that has the right one."
+                    "The haresources that {name} has loaded differs from the one loaded here: run `hearth apply` on the node that has the right one."
                 ));
             }
         }
 
         if crate::admin::review::are_local_files_outdated(self.cluster) {
-            let remedy = "run `hearth apply` on a node that has the current one";
-            notes.push(format!(
-                "haresources on this node differs from the running configuration, and is older: {remedy}."
-            ));
+            notes.push(
+                "The haresources loaded here differs from the running configuration, and is older. Run `hearth reload` if the \
+                 current file is already here, or else `hearth apply` on a node that has it."
+                    .to_owned(),
+            );
         } else if self.cluster.cluster_state().is_some_and(|state| state.digest != self.cluster.digest().1) {
             notes.push(
                 "haresources on this node differs from the running configuration: run `hearth reload` to apply it."

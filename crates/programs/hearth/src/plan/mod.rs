@@ -13,7 +13,7 @@ use hearth_config::Config;
 use hearth_display::clock;
 use hearth_forecast::dry_run::{AgentCall, DryRunEvent, DryRunTrace, InitialState, dry_run};
 use hearth_runtime::files;
-use hearth_types::{OpAction, ResourceSpec};
+use hearth_types::{GroupSpec, OpAction, ResourceId, ResourceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
@@ -87,8 +87,9 @@ fn compute_plan(
     state: anyhow::Result<InitialState>,
 ) -> Result<ChangePlan, CliError> {
     let can_reload = |spec: &ResourceSpec, changed: &[String]| files::can_reload(directory, spec, changed);
-    let mut stranded_groups = Vec::new();
+    let (mut stranded_groups, mut newcomers) = (Vec::new(), BTreeSet::new());
     let trace = state.and_then(|state| {
+        newcomers = resources_joining_other_groups(&state, config);
         stranded_groups = hearth_forecast::groups_stranded_by(&state.cluster_state, &state.view, config);
         dry_run(&state, &[DryRunEvent::Configure(config)], &can_reload)
             .map_err(|reason| anyhow!("the cluster will refuse this change: {reason:#}"))
@@ -136,7 +137,7 @@ fn compute_plan(
     let started_groups = groups.map(|(group, _)| group.id.to_string()).collect();
     Ok(ChangePlan {
         steps,
-        pauses: describe_pauses(socket, config, &trace)?,
+        pauses: describe_pauses(socket, config, &trace, &newcomers)?,
         assumptions,
         started_groups,
         stranded_groups,
@@ -154,8 +155,23 @@ fn live_state(socket: &Path) -> Result<anyhow::Result<InitialState>, CliError> {
     })
 }
 
-/// Returns a line for each group or clone that stops and starts again, with the duration of its last stop and start.
-fn describe_pauses(socket: &Path, config: &Config, trace: &DryRunTrace) -> Result<Vec<String>, CliError> {
+/// Returns the resources that `config` moves into another existing group.
+fn resources_joining_other_groups<'a>(state: &InitialState, config: &'a Config) -> BTreeSet<&'a ResourceId> {
+    let model = &state.cluster_state.model;
+    let is_joining = |(group, spec): &(&GroupSpec, &ResourceSpec)| {
+        model.group(&group.id).is_some() && model.resource(&spec.id).is_some_and(|(old, _)| old.id != group.id)
+    };
+    config.resources.resources().filter(is_joining).map(|(_, spec)| &spec.id).collect()
+}
+
+/// Returns a line for each group or clone that stops and starts again, with the duration of its last stop and start. Each of the
+/// `newcomers` to a group has its own line, because its pause need not interrupt that group.
+fn describe_pauses(
+    socket: &Path,
+    config: &Config,
+    trace: &DryRunTrace,
+    newcomers: &BTreeSet<&ResourceId>,
+) -> Result<Vec<String>, CliError> {
     let ids = |action| {
         trace.actions().filter(move |call| call.request.action == action).map(|call| &call.request.resource.id)
     };
@@ -167,8 +183,9 @@ fn describe_pauses(socket: &Path, config: &Config, trace: &DryRunTrace) -> Resul
     // The instances of a clone restart in parallel, so only one instance of each primitive is counted.
     let mut paused: BTreeMap<&str, BTreeMap<(&str, bool), &str>> = BTreeMap::new();
     for (group, spec) in config.resources.resources().filter(|(_, spec)| restarted.contains(&spec.id)) {
+        let label = config.names.get(&group.id).map_or(group.configured_name(), String::as_str);
         paused
-            .entry(config.names.get(&group.id).map_or(group.configured_name(), String::as_str))
+            .entry(if newcomers.contains(&spec.id) { spec.primitive() } else { label })
             .or_default()
             .entry((spec.primitive(), spec.is_promoted_role()))
             .or_insert(spec.id.as_str());

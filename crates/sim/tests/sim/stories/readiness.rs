@@ -46,6 +46,26 @@ fn a_node_publishes_over_a_serial_line_that_it_has_no_link() {
     assert_published(&cluster, B, "no-carrier");
 }
 
+/// Harm: for minutes after a cable was replaced, the status denies a failover that would work.
+#[test]
+fn a_link_that_has_flapped_still_counts_for_a_failover() {
+    let mut cluster = start_pair(|layout| layout.links = vec![LinkKind::Network, LinkKind::Network]);
+    let risk = |cluster: &TestCluster| cluster.status(A).groups[0].losses[0].reason.clone();
+    for _ in 0..5 {
+        cluster.act(&Act::Pull { node: B, link: 0 });
+        cluster.run(ms(1500));
+        assert_eq!(risk(&cluster).as_deref(), Some("b has no link for 10.0.0.50"));
+        cluster.act(&Act::Plug { node: B, link: 0 });
+        cluster.run(ms(700));
+    }
+    cluster.run(ms(1000));
+    assert_published(&cluster, B, "link-settling");
+    assert_eq!(risk(&cluster), None);
+
+    cluster.act(&Act::PowerOff(A));
+    cluster.wait_for(ms(5000), "b serves the address", |cluster| cluster.owner() == Some(B));
+}
+
 #[test]
 fn the_owner_publishes_why_it_cannot_start_a_group() {
     let mut cluster = start_pair(|_| {});

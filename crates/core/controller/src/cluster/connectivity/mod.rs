@@ -285,6 +285,15 @@ impl Connectivity {
         waiting.flat_map(|(_, resources)| resources).filter(|resource| !self.is_exempt_from_settling(resource))
     }
 
+    /// Returns true if every interface of a virtual IP has a carrier, and one of them is avoided because it has flapped repeatedly.
+    pub(crate) fn is_only_settling(&self, now: Timestamp) -> bool {
+        let mut ports = self.address_interfaces.interfaces().map(|(name, _)| (name.is_some(), self.port(name)));
+        let is_avoided = |port: &CarrierHistory| port.flaps.len() > 1 && !Self::is_carrier_settled(port, now);
+        self.ports.values().any(is_avoided)
+            && self.unsettled_addresses(now).next().is_some()
+            && ports.all(|(exists, port)| exists && port.is_none_or(|port| port.carrier != Carrier::Down))
+    }
+
     /// Allows virtual IPs that no other node could serve to move here at once, until the carrier is lost again.
     pub(crate) fn allow_as_last_resort(&mut self, resources: impl IntoIterator<Item = ResourceId>) {
         self.last_resort_addresses.extend(resources);
