@@ -18,12 +18,16 @@ const FAKE_SSH: &str = "#!/bin/sh\ncat >/mnt/script.new\nmv /mnt/script.new /mnt
 
 /// Runs a drill on `b`, and executes on `a` the scripts that the drill sends through ssh.
 fn run_drill(testbed: &Testbed, args: &[&str]) -> Output {
+    run_drill_of(testbed, "10.77.0.50", args)
+}
+
+fn run_drill_of(testbed: &Testbed, group: &str, args: &[&str]) -> Output {
     let (host_dir, lab, hearth) = (testbed.cluster.lab.host_dir("b"), &testbed.cluster.lab, programs().hearth);
     std::fs::write(host_dir.join("ssh"), FAKE_SSH).unwrap();
     std::fs::set_permissions(host_dir.join("ssh"), PermissionsExt::from_mode(0o755)).unwrap();
 
     let mut command = lab.host("b").unwrap().command(&hearth);
-    command.args(["drill", "10.77.0.50", "--yes", "--json", "--keep", "/mnt/drills"]).args(args);
+    command.args(["drill", group, "--yes", "--json", "--keep", "/mnt/drills"]).args(args);
     command.env("HEARTH_SSH", "/mnt/ssh").stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
 
@@ -78,6 +82,19 @@ fn cable_drill_moves_the_group_to_the_standby_and_back() {
 
     let tables = testbed.cluster.lab.host("a").unwrap().run(&["nft", "list", "tables"]).unwrap();
     assert!(!tables.contains("hearth-drill"), "{tables}");
+}
+
+/// Harm: a site that came from Pacemaker cannot test its failover, because the ids of its addresses are plain names.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn drill_finds_the_address_of_a_group_in_crm_syntax() {
+    let crm =
+        "primitive vip ocf:heartbeat:IPaddr2 params ip=10.77.0.50 cidr_netmask=24 nic=eth0\nlocation home vip 100: a\n";
+    let files = ConfigFiles { crm: Some(crm.into()), haresources: String::new(), ..ConfigFiles::default() };
+    let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
+    let output = run_drill_of(&testbed, "vip", &[]);
+    assert_eq!(parse_steps(&output), ["move", "back"].map(|step| (step.to_owned(), None, None)), "{output:?}");
+    testbed.wait_until_settled("a");
 }
 
 /// Harm: the standby's firewall drops the service's port, and the drill leaves the group there for a minute.

@@ -353,6 +353,9 @@ pub struct ResourceView {
     pub group: String,
     /// For a virtual IP, whether this node's address gate lets it answer.
     pub gate: Option<String>,
+    /// The address of a virtual IP.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<core::net::IpAddr>,
     /// True if the resource should be stopped, on purpose or because its clone does not need it.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub disabled: bool,

@@ -191,6 +191,7 @@ impl ReportContext<'_> {
                 may_be_active: cluster_state.active_nodes(&spec.id).map(ToString::to_string).collect(),
                 group,
                 gate: gate.map(str::to_owned),
+                address: spec.address().map(|address| address.ip),
                 disabled: !cluster_state.model.resource_position(&spec.id).is_none_or(is_wanted),
             }
         };

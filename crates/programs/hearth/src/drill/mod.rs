@@ -115,7 +115,7 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
     }
 
     let group = group?;
-    let address = virtual_ip_of(group)?;
+    let address = virtual_ip_of(&status, group)?;
     if options.kill && !is_managed_by_systemd() {
         return Err(CliError::new(
             Exit::Error,
@@ -372,11 +372,12 @@ fn is_managed_by_systemd() -> bool {
     result.is_ok_and(|status| status.success())
 }
 
-/// Returns the first virtual IP of a group. Its resource id looks like `10.0.0.50/24/eth0`, and may be preceded by the
-/// name of a script.
-fn virtual_ip_of(group: &GroupView) -> Result<IpAddr, CliError> {
-    let address = |id: &String| id.rsplit("::").next()?.split('/').next()?.parse().ok();
-    group.resources.iter().find_map(address).ok_or_else(|| {
+/// Returns the first virtual IP of a group. If a script manages it, or the daemon is older, only the resource id shows the
+/// address, as in `IPaddr::10.0.0.50/24/eth0`.
+fn virtual_ip_of(status: &Status, group: &GroupView) -> Result<IpAddr, CliError> {
+    let from_id = |id: &String| id.rsplit("::").next()?.split('/').next()?.parse().ok();
+    let address = status.group_members(group).find_map(|member| member.address);
+    address.or_else(|| group.resources.iter().find_map(from_id)).ok_or_else(|| {
         CliError::new(Exit::Error, format!("{} has no virtual IP to probe", group.label()))
             .help("choose a group that has one")
     })
