@@ -182,7 +182,11 @@ fn describe_pauses(
 
     // The instances of a clone restart in parallel, so only one instance of each primitive is counted.
     let mut paused: BTreeMap<&str, BTreeMap<(&str, bool), &str>> = BTreeMap::new();
-    for (group, spec) in config.resources.resources().filter(|(_, spec)| restarted.contains(&spec.id)) {
+    let is_interrupted =
+        |group: &GroupSpec| group.resources.iter().any(|spec| restarted.contains(&spec.id) && !spec.is_check());
+    for (group, spec) in
+        config.resources.resources().filter(|(group, spec)| restarted.contains(&spec.id) && is_interrupted(group))
+    {
         let label = config.names.get(&group.id).map_or(group.configured_name(), String::as_str);
         paused
             .entry(if newcomers.contains(&spec.id) { spec.primitive() } else { label })

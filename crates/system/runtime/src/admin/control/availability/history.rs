@@ -95,16 +95,22 @@ impl GroupHistory {
         GroupHistory { since_ms, last_location: Some(location), last_members, ..GroupHistory::default() }
     }
 
-    /// Returns true if a group is incomplete only because members were added or enabled, or a check was replaced.
+    /// Returns true if a group is incomplete only because members were added or enabled, or its last services were removed. Checks
+    /// serve no clients, so they may have been replaced or restarted.
     pub(super) fn is_only_growing(&self, group: &GroupView, status: &Status) -> bool {
         let is_here = matches!(&self.last_location, Some(Location::Node(node)) if group.node.as_ref() == Some(node));
         let keeps_old_members = || {
-            let is_removed_check = |id: &String| id.starts_with("check::") && !group.resources.contains(id);
-            let old: BTreeSet<&String> = self.last_members.iter().filter(|id| !is_removed_check(id)).collect();
+            let is_service = |id: &&String| !id.starts_with("check::");
+            let mut old = Vec::from_iter(self.last_members.iter().filter(is_service));
+            let new = Vec::from_iter(group.resources.iter().filter(is_service));
+            if old.starts_with(&new) {
+                old = new;
+            }
             let members = status.resources.iter().filter(|member| member.group == group.id);
             // A new member other than an address restarts the later ones, which only their node sees.
-            let kept = members.take_while(|member| old.contains(&member.id) || member.gate.is_some());
-            kept.filter(|member| old.contains(&member.id) && member.state == RunState::Started).count() == old.len()
+            let services = members.filter(|member| is_service(&&member.id));
+            let kept = services.take_while(|member| old.contains(&&member.id) || member.gate.is_some());
+            kept.filter(|member| old.contains(&&member.id) && member.state == RunState::Started).count() == old.len()
         };
         is_here
             && matches!(group.state, RunState::Starting | RunState::Stopped)
@@ -248,5 +254,35 @@ impl Outage {
     /// Returns how many milliseconds of this outage lie between `from_ms` and `now_ms`.
     fn overlap_ms(&self, from_ms: u64, now_ms: u64) -> u64 {
         self.to_ms.unwrap_or(now_ms).min(now_ms).saturating_sub(self.from_ms.max(from_ms))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// Returns true if an edit of a running group's members counts as an outage while only `started` are running.
+    fn is_outage(old: &str, new: &str, started: &str) -> bool {
+        let words = |text: &str| Vec::from_iter(text.split(' ').map(str::to_owned));
+        let member = |id: &String| {
+            let state = if words(started).contains(id) { "started" } else { "stopped" };
+            json!({ "id": id, "agent": "", "state": state, "group": "web", "may_be_active": [] })
+        };
+        let resources = serde_json::from_value(words(new).iter().map(member).collect()).unwrap();
+        let group = json!({ "id": "web", "state": "starting", "node": "a", "preferred": [], "resources": words(new), "reason": "" });
+        let history = GroupHistory::new(0, Location::Node("a".into()), words(old));
+        !history.is_only_growing(&serde_json::from_value(group).unwrap(), &Status { resources, ..Status::default() })
+    }
+
+    #[test]
+    fn an_edit_is_an_outage_only_if_it_interrupts_a_service() {
+        assert!(!is_outage("db check::x", "db Delay check::x", "db"));
+        assert!(!is_outage("db Delay check::x", "db check::x", "db"));
+        assert!(!is_outage("db check::x", "db check::y", "db"));
+        assert!(is_outage("db web check::x", "db Delay web check::x", "db web"));
+        assert!(is_outage("db nginx check::x", "db apache2 check::x", "db"));
+        assert!(is_outage("db web check::x", "web check::x", "web"));
+        assert!(is_outage("db check::x", "db check::x", "db"));
     }
 }
