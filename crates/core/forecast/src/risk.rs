@@ -39,7 +39,7 @@ pub enum Risk {
     NoDiskLock { node: NodeName },
     /// A node has an obstacle. The text is phrased to follow the node's name.
     StandbyObstacle { node: NodeName, text: String },
-    /// A node has an obstacle, but would get the group because no other node is left.
+    /// A node has an obstacle, but would get the group, or retry its start, because no other node is left.
     LastResort { node: NodeName, text: String },
     /// A readiness test is failing on a node.
     Unready { node: NodeName, reason: String },

@@ -291,7 +291,7 @@ impl Fencing {
         if !may_be_active && can_decide {
             let addresses = Vec::from_iter(overruled.iter().map(ResourceId::as_str)).join(", ");
             let text = match overruled {
-                [] => format!("Nothing is waiting for {node}: no resources were running there."),
+                [] => format!("Nothing is waiting for {node}, so no confirmation is needed."),
                 _ => format!("{node} is confirmed off; the replies for {addresses} no longer prevent a start."),
             };
             return Some(Err(Reply::Done { text, took_ms: 0, notes: Vec::new() }));
