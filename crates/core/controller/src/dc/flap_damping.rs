@@ -171,14 +171,13 @@ impl Dc {
         match entry {
             Entry::Batch(entries) => entries.iter().for_each(|entry| self.count_flaps(cx, entry)),
             Entry::Forced { permit: PermitKind::Resigned, .. } => {}
-            Entry::Lost { node, generation } => {
-                self.flap_damping.lost_generations.insert(node.clone(), *generation);
-                self.count_loss(cx, node);
-            }
-            Entry::Forced { node, .. } => {
-                // A permit for a node that a majority has declared lost only releases its resources.
+            Entry::Lost { node, .. } | Entry::Forced { node, .. } => {
+                // A permit for a node that is already lost only releases more of its resources.
                 let generation = cx.cluster.cluster_state().and_then(|state| Some(state.nodes.get(node)?.generation));
-                if generation.is_none() || self.flap_damping.lost_generations.get(node) != generation.as_ref() {
+                let is_counted = generation.is_some_and(|generation| {
+                    self.flap_damping.lost_generations.insert(node.clone(), generation) == Some(generation)
+                });
+                if !is_counted {
                     self.count_loss(cx, node);
                 }
             }
