@@ -249,7 +249,8 @@ fn describe_node_fault(
     let (reached, total) = node.ping_counts;
     let is_worse =
         state.nodes.values().any(|other| other.member == MemberState::Admitted && other.ping_counts.0 > reached);
-    is_worse.then(|| (format!("{name} reached only {reached} of {total} ping nodes"), timing.deadping + timing.lease()))
+    (is_worse && total > 0)
+        .then(|| (format!("{name} reached only {reached} of {total} ping nodes"), timing.deadping + timing.lease()))
 }
 
 /// Returns a clause such as `db failed to start on web1 (no such file)`.

@@ -158,7 +158,9 @@ fn alert_if_takeover_complete(alerts: &mut Alerts, cluster: &Cluster, now: Times
     let Some(takeover) = alerts.history.takeovers.get(&group.id) else { return };
     let is_running =
         |id: &ResourceId| state.states.get(&(id.clone(), takeover.to.clone())) == Some(&ResourceState::Started);
-    if !state.overrides.enabled_members(group).iter().all(|member| is_running(&member.id)) {
+    // The start may have finished after the group was withdrawn again.
+    let is_assigned = state.assignments.get(&group.id).is_some_and(|assignment| assignment.node == takeover.to);
+    if !is_assigned || !state.overrides.enabled_members(group).iter().all(|member| is_running(&member.id)) {
         return;
     }
 

@@ -84,10 +84,11 @@ impl EventLog {
             _ if is_loss => self.losses.insert(subject.clone(), id).filter(|_| name != "node-died"),
             _ => None,
         };
-        // The failure of a running resource has no cause in the history.
-        let current = self.cause.filter(|_| name != "monitor-failed");
+        // The failure of a running resource and the appearance of a foreign address have no cause in the history.
+        let is_spontaneous = matches!(name, "monitor-failed" | "address-conflict");
+        let current = self.cause.filter(|_| !is_spontaneous);
         let cause = previous_step.or(current).or_else(|| match name {
-            "monitor-failed" => None,
+            _ if is_spontaneous => None,
             // A decision about a group follows from the newest root cause, and an action on a resource follows from the
             // preceding event.
             _ if name.starts_with("group-") => self.root_cause,

@@ -74,6 +74,9 @@ fn success_message(state: &ClusterState, change: &Override) -> String {
         Override::Standby(node) => format!("{node} is drained; `hearth node online {node}` ends that."),
         Override::Online(node) => format!("{node} is online and can run resources again."),
         Override::Disable(names) => format!("Stopped and disabled: {}.", names.join(", ")),
+        Override::Enable(names) if affected_resources(state, change).any(|(_, spec)| spec.is_cloned()) => {
+            format!("Started on {nodes}: {}. Instances on other nodes may follow.", names.join(", "))
+        }
         Override::Enable(names) => format!("Started on {nodes}: {}.", names.join(", ")),
         Override::Restart(ids) => {
             format!("Restarted on {nodes}: {}.", ids.iter().map(ResourceId::as_str).collect::<Vec<_>>().join(", "))

@@ -33,6 +33,9 @@ pub(super) struct GroupHistory {
     /// The enabled members that the group had when this daemon last saw it running.
     #[serde(skip)]
     pub last_members: Vec<String>,
+    /// True from the time at which a clone does not need this instance until it is running again.
+    #[serde(skip)]
+    pub is_spare: bool,
     /// True if there was an outage that offline nodes have not been informed of.
     #[serde(skip)]
     pub has_unreported_outage: bool,
@@ -122,6 +125,7 @@ impl GroupHistory {
     /// this ended an outage.
     pub(super) fn suspend_tracking(&mut self, now_ms: u64) -> bool {
         (self.last_location, self.cause_kind, self.presumed, self.unobserved_since_ms) = (None, None, None, None);
+        self.is_spare = true;
         let open = self.outages.last_mut().filter(|outage| outage.to_ms.is_none());
         open.map(|outage| outage.to_ms = Some(now_ms.max(outage.from_ms))).is_some()
     }

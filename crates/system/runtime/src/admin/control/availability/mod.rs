@@ -302,8 +302,8 @@ impl Availability {
             let (has_resumed, last_seen_ms) =
                 (unobserved_since_ms.is_some(), unobserved_since_ms.unwrap_or(last_seen_ms));
             if location != Location::Nowhere {
-                history.last_members = enabled_members(group);
-            } else if history.is_only_growing(group, status) {
+                (history.last_members, history.is_spare) = (enabled_members(group), false);
+            } else if history.is_spare || history.is_only_growing(group, status) {
                 continue;
             }
 

@@ -405,9 +405,8 @@ fn an_instance_that_is_not_needed_keeps_its_history_and_gains_no_outage() {
     let mut availability = Availability::default();
     let mut spare = status_at(2, "stopped", "web1");
     spare.groups[0].health = Some(GroupHealth::Spare);
-    for status in
-        [status_at(0, "started", "web2"), status_at(1, "stopped", "web2"), spare, status_at(9, "started", "web2")]
-    {
+    let at = |hour, state| status_at(hour, state, "web2");
+    for status in [at(0, "started"), at(1, "stopped"), spare, at(8, "starting"), at(9, "started")] {
         availability.observe(&status);
     }
     let view = &availability.views(START_MS + 10 * HOUR_MS)[0];
