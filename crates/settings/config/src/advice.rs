@@ -58,10 +58,11 @@ fn warn_unfenced_mounts(sources: &Sources, config: &Config, report: &mut Report)
     }
 
     for resource in config.resources.groups.iter().flat_map(|group| &group.resources) {
-        let ResourceKind::Filesystem { device, fstype, .. } = &resource.kind else { continue };
+        let ResourceKind::Filesystem { device, fstype, options, .. } = &resource.kind else { continue };
+        let is_bind = options.split(',').any(|option| matches!(option, "bind" | "rbind"));
         let is_cluster_fs = matches!(fstype.as_str(), "gfs2" | "ocfs2" | "gpfs");
         let is_disk = device.contains('=') || (device.starts_with('/') && !device.starts_with("//"));
-        if is_cluster_fs || !is_disk {
+        if is_cluster_fs || is_bind || !is_disk {
             continue;
         }
 

@@ -4,12 +4,14 @@ use crate::clock;
 use crate::page::{OutputStyle, Page, Tone};
 use hearth_api::Status;
 
-/// Writes the addresses that are not started because another host is responding on them (R-TAKE-6).
+/// Writes the resources whose start is waiting, such as an address on which another host is responding (R-TAKE-6).
 pub(super) fn write_waiting_addresses(page: &mut Page, status: &Status) {
     if status.waiting.is_empty() {
         return;
     }
-    page.push_heading("Waiting Addresses:");
+    let mut services = status.resources.iter().filter(|resource| resource.gate.is_none());
+    let has_service = services.any(|service| status.waiting.iter().any(|wait| wait.resource == service.id));
+    page.push_heading(if has_service { "Waiting Resources:" } else { "Waiting Addresses:" });
     for wait in &status.waiting {
         page.push_line(Tone::Bad, &format!("  * {}: {}", wait.resource, wait.reason));
     }

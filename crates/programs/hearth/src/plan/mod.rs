@@ -127,7 +127,8 @@ fn compute_plan(
     }
     if trace.resumes_management {
         assumptions.push(
-            "no parameter was changed while its resource was unmanaged; such a resource will restart now".to_owned(),
+            "no resource was stopped or changed while it was unmanaged; such a resource will start or restart now"
+                .to_owned(),
         );
     }
 

@@ -380,7 +380,11 @@ fn surprising_behaviour_gets_a_warning() {
     assert_eq!(advice_codes("", "# nothing yet\n"), ["no-groups"]);
     let fence = "stonith_host * fence_x pcmk_host_list=alpha,beta";
     assert!(advice_codes(&format!("Auto_Failback on\n{fence}"), disk).is_empty());
-    for harmless in ["alpha Filesystem::nas:/x::/srv::nfs\n", "alpha Filesystem::tmpfs::/srv::tmpfs\n"] {
+    for harmless in [
+        "alpha Filesystem::nas:/x::/srv::nfs\n",
+        "alpha Filesystem::tmpfs::/srv::tmpfs\n",
+        "alpha Filesystem::/data::/srv::none::bind\n",
+    ] {
         assert!(advice_codes("auto_failback off", harmless).is_empty(), "{harmless}");
     }
     assert!(advice_codes("auto_failback off\nunfenced_takeover no", disk).is_empty());
