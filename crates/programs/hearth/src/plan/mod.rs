@@ -68,7 +68,8 @@ impl ChangePlan {
     }
 }
 
-/// Returns the state in which no node lacks a script that the change copies. Its source has it too, even if hearthd has not noticed that yet.
+/// Returns the state in which no node lacks a script that the change copies. That includes the node from which it is copied,
+/// whose daemon may not have noticed the script yet.
 fn with_installed_scripts(mut state: InitialState, config: &Config, copies: &[(String, Vec<String>)]) -> InitialState {
     let is_copied =
         |spec: &ResourceSpec| copies.iter().any(|(path, _)| path.strip_prefix("resource.d/") == Some(&spec.agent));

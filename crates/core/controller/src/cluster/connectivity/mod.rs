@@ -285,7 +285,7 @@ impl Connectivity {
         waiting.flat_map(|(_, resources)| resources).filter(|resource| !self.is_exempt_from_settling(resource))
     }
 
-    /// Returns true if every interface of a virtual IP has a carrier, and one of them is avoided because it has flapped repeatedly.
+    /// Returns true if the interfaces of all virtual IPs have a carrier, but an address is waiting for one to settle after repeated flaps.
     pub(crate) fn is_only_settling(&self, now: Timestamp) -> bool {
         let mut ports = self.address_interfaces.interfaces().map(|(name, _)| (name.is_some(), self.port(name)));
         let is_avoided = |port: &CarrierHistory| port.flaps.len() > 1 && !Self::is_carrier_settled(port, now);

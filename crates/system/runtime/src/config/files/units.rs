@@ -92,7 +92,7 @@ impl HostFiles {
             };
 
             match resource_by_unit.insert(unit.clone(), resource) {
-                // The instances of a clone are identical.
+                // The instances of a clone, and identical resources, do not conflict.
                 Some(other) if other.primitive() == resource.primitive() => continue,
                 Some(other) if (&other.agent, &other.args) == (agent, &resource.args) => continue,
                 Some(other) => warn(

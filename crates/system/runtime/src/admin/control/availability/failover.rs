@@ -73,7 +73,7 @@ impl Availability {
             .max_by_key(|failover| (failover.at_ms < status.wall_ms + CLOCK_TOLERANCE_MS, failover.at_ms))
             .filter(|failover| failover.is_worth_reporting(status))?;
         let may_hide_later_one = |outage: &Outage| outage.cause == UNOBSERVED_CAUSE && outage.from_ms >= latest.at_ms;
-        // A clone instance never fails over.
+        // Only groups with a known failover count, because the outage of a clone instance cannot hide one.
         let mut histories = failovers.iter().filter_map(|failover| self.groups.get(&failover.group.id));
         if histories.any(|history| history.outages.iter().any(may_hide_later_one)) {
             return None;
