@@ -28,8 +28,17 @@ fn start_pair(extra_ha_cf: &str) -> Testbed {
 }
 
 fn timeline(testbed: &Testbed, name: &str) -> Vec<TimelineEvent> {
+    timeline_with(testbed, name, &[])
+}
+
+fn timeline_with(testbed: &Testbed, name: &str, args: &[&str]) -> Vec<TimelineEvent> {
     let mut command = testbed.cluster.lab.host(name).unwrap().command(env!("CARGO_BIN_EXE_hearth"));
-    let output = command.env("HEARTH_RECORDING", "/mnt/state/recording").args(["timeline", "--json"]).output().unwrap();
+    let output = command
+        .env("HEARTH_RECORDING", "/mnt/state/recording")
+        .args(["timeline", "--json"])
+        .args(args)
+        .output()
+        .unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
@@ -67,6 +76,24 @@ fn events_outlive_the_daemon_without_a_recording() {
 
     let stored = std::fs::read_to_string(testbed.cluster.lab.host_dir("b").join("state/events/current.jsonl")).unwrap();
     assert!(stored.contains("shop::") && !stored.contains(PASSWORD), "{stored}");
+}
+
+/// Harm: the timeline of a group omits its service, or everything before the last restart of the daemon.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_timeline_of_a_group_includes_its_members_and_earlier_runs() {
+    let testbed = start_pair("");
+    testbed.wait_for_status("a", "the group runs", |status| status.health == hearth_api::Health::Ok);
+    stop_daemon(&testbed, "a");
+    start_and_rejoin(&testbed, "a");
+    let subjects = |name| {
+        let started =
+            timeline_with(&testbed, "a", &[name]).into_iter().filter(|event| event.name == "resource-started");
+        Vec::from_iter(started.map(|event| event.subject.chars().take(4).collect::<String>()))
+    };
+    assert!(subjects("10.77.0.50").contains(&"shop".to_owned()));
+    assert_eq!(subjects("shop")[0], "shop");
+    assert!(timeline_with(&testbed, "a", &["b"]).iter().all(|event| event.subject == "b"));
 }
 
 /// Harm: the node that was stopped first boots alone, starts a service that an operator has stopped, and erases the

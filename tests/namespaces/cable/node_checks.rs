@@ -366,7 +366,15 @@ fn removal_of_an_address_that_a_check_tests_is_refused() {
         crate::apply::run_hearth(&testbed, "a", &["apply", "--yes"], code)
     };
     assert!(apply(line("10.77.0.5", "10.77.0.50"), 6).contains("this change removes 10.77.0.50, but check::"));
-    apply(line("10.77.0.5", "10.77.0.5"), 0);
+    for keyword in ["needs", "prefers", "ready"] {
+        let refusal =
+            apply(format!("{} {keyword}::true::http://root:s3cret@10.77.0.50/", line("10.77.0.5", "10.77.0.5")), 6);
+        assert!(
+            refusal.contains(&format!("removes 10.77.0.50, but {keyword}::")) && !refusal.contains("s3cret"),
+            "{refusal}"
+        );
+    }
+    apply(line("10.77.0.5", "10.77.0.501"), 0);
 }
 
 /// Harm: the group stays for a minute on a node where nothing could be restarted.

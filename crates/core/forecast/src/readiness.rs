@@ -18,9 +18,6 @@ pub const CANNOT_LOCK_ATTRIBUTE: &str = "cannot-lock-disk";
 /// The attribute of a node that has no link on any network, and reaches its peer only over a serial line or a disk.
 pub const NO_CARRIER_ATTRIBUTE: &str = "no-carrier";
 
-/// The attribute of a node whose links have all returned after flapping, but do not count as stable yet.
-pub const SETTLING_ATTRIBUTE: &str = "link-settling";
-
 /// The kind of an armed watchdog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Watchdog {

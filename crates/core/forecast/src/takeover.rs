@@ -1,6 +1,6 @@
 //! The cluster state that the surviving nodes would agree on after a node has lost its power or its daemon.
 
-use crate::readiness::{CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, SETTLING_ATTRIBUTE, Watchdog, failing_device};
+use crate::readiness::{CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, Watchdog, failing_device};
 use crate::{ForecastInputs, Risk};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -61,7 +61,7 @@ pub(crate) fn state_after_confirm_off(state: &ClusterState, node: &NodeName) -> 
     after.wire_version = state.wire_version;
 
     // The last node that is left does not wait for its link to settle (R-MEM-7).
-    let is_settling = |name: &NodeName| state.attribute(name, SETTLING_ATTRIBUTE).is_some();
+    let is_settling = |name: &NodeName| state.attribute(name, hearth_scheduler::SETTLING_ATTRIBUTE).is_some();
     let can_serve = |name: &&NodeName| {
         after.is_admitted(name) && !state.model.is_witness(name) && !state.overrides.standby.contains_key(*name)
     };

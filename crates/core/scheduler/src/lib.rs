@@ -39,7 +39,7 @@ use serde::{Deserialize, Serialize};
 pub use explain::{explain_scores, unit_placements};
 pub use foreign_address::ForeignAddress;
 pub use incremental::{ComputedPlacement, IncrementalPlanner};
-pub use obstacles::DEFAULT_FAILURE_THRESHOLD;
+pub use obstacles::{DEFAULT_FAILURE_THRESHOLD, SETTLING_ATTRIBUTE};
 pub use provider::{ProviderStatus, is_provider_overdue, provider_attribute};
 pub use steps::destination::{Destination, DestinationBlocker, destinations};
 pub use steps::roles::retained_promotions;

@@ -13,6 +13,9 @@ use crate::{Cause, LiveView, foreign_address, provider};
 /// place.
 pub const DEFAULT_FAILURE_THRESHOLD: u32 = 3;
 
+/// The attribute of a node whose links have all returned after flapping, but do not count as stable yet.
+pub const SETTLING_ATTRIBUTE: &str = "link-settling";
+
 /// Why a node cannot run a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Obstacle {
@@ -292,7 +295,9 @@ fn group_obstacle(state: &ClusterState, view: &LiveView, group: &GroupSpec, name
 
     let mut unservable = members.iter().filter(|member| node.unservable_resources.contains(&member.id));
     if let Some(member) = unservable.clone().find(|member| member.address().is_some()) {
-        return evicting_obstacle(Cause::Carrier, Condition::NoLink.with_detail(&member.id));
+        let is_settling = state.attribute(name, SETTLING_ATTRIBUTE).is_some();
+        let condition = if is_settling { Condition::UnstableLink } else { Condition::NoLink };
+        return evicting_obstacle(Cause::Carrier, condition.with_detail(&member.id));
     }
     // A resource that is already running there keeps running.
     if let Some(member) = unservable.next() {

@@ -35,6 +35,7 @@ pub enum Condition {
     CheckFails,
     CheckPending,
     NoLink,
+    UnstableLink,
     LacksAgent,
 }
 
@@ -144,6 +145,7 @@ const CONDITION_SPELLINGS: &[(Condition, &[&str], &str)] = &[
     (Condition::CheckFails, &["fails the check"], "failed the check"),
     (Condition::CheckPending, &["has no result of the check"], "had no result of the check"),
     (Condition::NoLink, &["has no link for", "has no carrier for"], "had no link for"),
+    (Condition::UnstableLink, &["has a recently flapping link for"], "had a flapping link for"),
     (Condition::LacksAgent, &["lacks"], "lacked"),
 ];
 

@@ -18,12 +18,18 @@ const DEFAULT_RECORDING_DIR: &str = "/var/lib/hearth/recording";
 pub(crate) struct EventQuery {
     /// The maximum number of events, of which the newest are kept. `None` selects all.
     pub(crate) last: Option<usize>,
-    /// If set, only events with this subject are selected.
-    pub(crate) subject: Option<String>,
+    /// If set, only events with one of these subjects are selected.
+    pub(crate) subjects: Option<BTreeSet<String>>,
     /// The earliest wall time, in milliseconds since 1970.
     pub(crate) since_ms: u64,
     /// True to omit protocol detail.
     pub(crate) hides_detail: bool,
+}
+
+impl EventQuery {
+    pub(crate) fn selects_subject(&self, event: &TimelineEvent) -> bool {
+        self.subjects.as_ref().is_none_or(|subjects| subjects.contains(&event.subject))
+    }
 }
 
 /// The events that were found in earlier incarnations.
@@ -97,7 +103,7 @@ pub(crate) fn read_events(directory: &Path, first: Option<&TimelineEvent>, query
             None => lost += events.windows(2).map(|pair| pair[1].id - pair[0].id - 1).sum::<u64>(),
         }
 
-        events.retain(|event| query.subject.as_ref().is_none_or(|subject| event.subject == *subject));
+        events.retain(|event| query.selects_subject(event));
         if query.hides_detail {
             DetailFilter::default().remove_detail(&mut events);
         }

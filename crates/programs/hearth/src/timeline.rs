@@ -5,13 +5,15 @@ use crate::error::{CliError, Exit};
 use crate::output::{json_lines, write_stdout};
 use crate::past_events::{self, EventQuery};
 use clap::Args;
-use hearth_api::{BalanceView, Reply, Request, TimelineEvent};
+use hearth_api::{BalanceView, Reply, Request, Status, TimelineEvent};
 use hearth_display::labels::is_about_group;
 use hearth_display::status::directors::run_dir;
 use hearth_display::timeline::{DetailFilter, TimelineRenderer};
 use hearth_display::{OutputStyle, Page, Tone, clock};
 use hearth_runtime::director::director_views;
+use hearth_types::lookup::{NameMatch, closest_matches};
 use jiff::Zoned;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -20,7 +22,7 @@ const GROUP_NAMES_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub(crate) struct TimelineOptions {
-    /// Only events of this resource, group or node
+    /// Only events of this node, resource, or group with its members
     pub(crate) subject: Option<String>,
     /// Show only the newest N events
     #[arg(long, short = 'n', value_name = "N")]
@@ -50,11 +52,11 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
     };
 
     let hides_detail = !options.verbose && !options.json;
-    let query = EventQuery { last: options.last, subject: options.subject.clone(), since_ms, hides_detail };
-    // `--last` counts only the events that are shown. The daemon does not know which events this tool hides, so the
-    // limit is applied locally in that case.
-    let last = options.last.filter(|_| !hides_detail);
-    let request = Request::Timeline { last, subject: options.subject.clone(), follow: options.follow };
+    let subjects = options.subject.as_ref().map(|name| BTreeSet::from([name.clone()]));
+    let mut query = EventQuery { last: options.last, subjects, since_ms, hides_detail };
+    // `--last` counts only the events that are shown. The daemon does not know which events this tool hides.
+    let last = options.last.filter(|_| !hides_detail && options.subject.is_none());
+    let request = Request::Timeline { last, subject: None, follow: options.follow };
 
     let mut filter = DetailFilter::default();
     let recording_dir = past_events::recording_dir(socket);
@@ -69,11 +71,19 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
         }
     };
 
+    if let Some(name) = &options.subject
+        && let Ok(status) = crate::status::fetch_status(socket, RESPONSE_TIMEOUT)
+    {
+        query.subjects = Some(resolve_subjects(&status, name));
+        renderer.status = Some(status);
+    }
+
     let mut timeout = Some(RESPONSE_TIMEOUT);
     while let Some(reply) = connection.next_reply(timeout)? {
         let Reply::Timeline { events, dropped } = reply else { return Err(reply_error(&reply)) };
         let first = events.first().cloned();
         let mut batch = EventBatch { dropped: 0, notes: Vec::new(), events };
+        batch.events.retain(|event| query.selects_subject(event));
         if hides_detail {
             filter.remove_detail(&mut batch.events);
         }
@@ -81,8 +91,7 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
         // `timeout` is set only for the first reply. Extend that reply with the events of earlier runs of the daemon
         // and with those of the LVS directors.
         if timeout.is_some() {
-            let excess =
-                options.last.filter(|_| hides_detail).map_or(0, |last| batch.events.len().saturating_sub(last));
+            let excess = options.last.map_or(0, |last| batch.events.len().saturating_sub(last));
             batch.events.drain(..excess);
             let earlier = earlier_events(recording_dir.as_deref(), first.as_ref(), batch.events.len(), &query);
             // Mention dropped events only if the operator asked for all events.
@@ -102,6 +111,19 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
         timeout = None;
     }
     Err(closed_error(socket))
+}
+
+/// Returns the subjects of the events about `name`, which may be abbreviated. It is included itself, because it may have been
+/// removed from the configuration.
+fn resolve_subjects(status: &Status, name: &str) -> BTreeSet<String> {
+    let nodes = status.nodes.iter().filter(|node| node.name == name).map(|_| (Vec::new(), Some(NameMatch::Exact)));
+    let resources = status.resources.iter().map(|resource| (vec![&resource.id], NameMatch::of(&resource.id, name)));
+    let groups = status.groups.iter().map(|group| {
+        let subjects = Vec::from_iter(group.resources.iter().chain([&group.id]));
+        (subjects, NameMatch::of_group(&group.id, group.name.as_deref(), name))
+    });
+    let closest = closest_matches(nodes.chain(resources).chain(groups)).into_iter().flat_map(|(_, subjects)| subjects);
+    closest.flatten().cloned().chain([name.to_owned()]).collect()
 }
 
 /// Merges the directors' events about real servers into the daemon's events, in order of time. Directors keep these

@@ -23,6 +23,8 @@ pub struct InternalStatus {
     pub generations: BTreeMap<String, u64>,
     /// The nodes whose present daemon has not finished probing. The cluster state shows what they ran before.
     pub unprobed_nodes: BTreeSet<String>,
+    /// The ids of the resources that are checks, and so serve no clients.
+    pub checks: BTreeSet<String>,
     /// True if this node has left the cluster cleanly, and has not joined again.
     pub has_left: bool,
     /// True while the merge of a diverged epoch may still restore groups that are missing from this status.

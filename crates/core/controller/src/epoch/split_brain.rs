@@ -55,6 +55,36 @@ impl EpochComparison {
     pub(super) fn resend_at(&self) -> Option<Timestamp> {
         (!self.local_epoch_won).then(|| self.sent_at + RETRY_INTERVAL)
     }
+
+    /// Returns what the offers show about the times at which the two nodes have served.
+    fn overlap(&self) -> Overlap {
+        match &self.peer_offer {
+            Some(offer) if self.local_offer.had_no_overlap(offer) => Overlap::None,
+            Some(offer) if offer.permit.and(self.local_offer.permit).is_none() => Overlap::Possible,
+            _ => Overlap::Likely,
+        }
+    }
+}
+
+/// Whether two nodes have run alone at the same time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Overlap {
+    /// One node had stopped cleanly before the other began.
+    None,
+    /// One node is not serving, for example because it has just booted, and it is unknown when it served last.
+    Possible,
+    /// Both nodes are serving.
+    Likely,
+}
+
+impl Overlap {
+    /// Returns the beginning of a sentence that reports two nodes that have each run alone.
+    fn describe(self, first: &str, second: &NodeName) -> String {
+        match self {
+            Overlap::Likely => format!("Split-brain: {first} and {second} both ran alone"),
+            _ => format!("Possible split-brain: {first} and {second} each ran alone, perhaps at different times"),
+        }
+    }
 }
 
 /// The events that have been emitted about a split-brain between two epochs. The comparison of the epochs is repeated
@@ -99,12 +129,12 @@ pub(crate) struct ContinuingPeer<'a> {
 impl EpochState {
     /// Emits the split-brain event, unless it has already been emitted. Called when the two offers have shown that both
     /// nodes may have served at the same time.
-    fn report_split(&mut self, fx: &mut Effects, now: Timestamp, peer: &NodeName) {
+    fn report_split(&mut self, fx: &mut Effects, now: Timestamp, peer: &NodeName, overlap: Overlap) {
         let Some(report) = self.split_report.as_mut().filter(|report| !report.reported) else { return };
         report.reported = true;
         let text = format!(
-            "Split-brain: this node and {peer} both ran alone ({peer} in epoch {}). One of the two nodes must \
-             stop its groups.",
+            "{} ({peer} in epoch {}). One of the two nodes must stop its groups.",
+            overlap.describe("this node", peer),
             report.peer_epoch
         );
         fx.events.record_cause(now, Severity::Error, "split-found", peer, text);
@@ -198,10 +228,9 @@ impl EpochState {
                     .cluster_state()
                     .map(|state| state.model.resources().map(|(_, spec)| spec.id.clone()).collect())
             };
-            let no_overlap =
-                comparison.peer_offer.as_ref().is_some_and(|offer| comparison.local_offer.had_no_overlap(offer));
+            let overlap = comparison.overlap();
             let running = comparison.peer_offer.map(|offer| offer.running).or_else(all_resources).unwrap_or_default();
-            self.continue_as_winner(cx, heartbeat.from.clone(), running, no_overlap);
+            self.continue_as_winner(cx, heartbeat.from.clone(), running, overlap);
         }
 
         // A node that is shutting down normally does not join an epoch. If its stop hangs, it asks to join anyway,
@@ -366,18 +395,18 @@ impl EpochState {
             return;
         };
 
-        let no_overlap = comparison.local_offer.had_no_overlap(&peer_offer);
+        let overlap = comparison.overlap();
         if comparison.local_offer.wins_against(&peer_offer) {
             comparison.local_epoch_won = true;
             // Clients may have learnt the other side's hardware address.
             cx.fx.announce_burst = true;
-            self.continue_as_winner(cx, peer, peer_offer.running, no_overlap);
-        } else if no_overlap {
+            self.continue_as_winner(cx, peer, peer_offer.running, overlap);
+        } else if overlap == Overlap::None {
             let text = format!("{peer} ran alone while hearthd was stopped here. This node is now rejoining.");
             cx.fx.events.record_cause(now, Severity::Info, "took-turns", cx.cluster.local().clone(), text);
             self.stop_and_leave_epoch(cx, resources, lease);
         } else {
-            self.report_split(cx.fx, now, &peer);
+            self.report_split(cx.fx, now, &peer, overlap);
             // The age in the peer's offer may be outdated, because offers never change and may be in transit for a long
             // time. The overlap therefore counts from the earliest of three times: the start of either epoch, as far as
             // this node knows it, and the last contact.
@@ -399,19 +428,25 @@ impl EpochState {
         cx: &mut ContextMut<'_>,
         peer: NodeName,
         running: Vec<ResourceId>,
-        no_overlap: bool,
+        overlap: Overlap,
     ) {
-        if no_overlap && running.is_empty() {
+        if overlap == Overlap::None && running.is_empty() {
             let text = format!("{peer} is rejoining. The two nodes never ran resources at the same time.");
             cx.fx.events.record_cause(cx.now, Severity::Info, "took-turns", &peer, text);
             return;
         }
-        self.report_split(cx.fx, cx.now, &peer);
-        self.mark_loser_unclean(cx, peer, running);
+        self.report_split(cx.fx, cx.now, &peer, overlap);
+        self.mark_loser_unclean(cx, peer, running, overlap);
     }
 
     /// Marks the loser as unclean. Its resources may be active there until it reports otherwise (R-LEDGER-6).
-    fn mark_loser_unclean(&mut self, cx: &mut ContextMut<'_>, peer: NodeName, running: Vec<ResourceId>) {
+    fn mark_loser_unclean(
+        &mut self,
+        cx: &mut ContextMut<'_>,
+        peer: NodeName,
+        running: Vec<ResourceId>,
+        overlap: Overlap,
+    ) {
         let unclean = cx
             .cluster
             .state_with_pending()
@@ -425,9 +460,8 @@ impl EpochState {
         let text = format!("This node keeps its groups running, and {peer} will stop its own.");
         cx.fx.events.record_cause(cx.now, Severity::Warning, "split-won", &peer, text);
         let local = cx.cluster.local();
-        let alert_text = format!(
-            "Split-brain: {peer} and {local} both ran alone. {peer} will stop its groups, and {local} continues."
-        );
+        let finding = overlap.describe(peer.as_str(), local);
+        let alert_text = format!("{finding}. {peer} will stop any groups that it is running, and {local} continues.");
         alert_locally(&mut cx.fx.alerts, cx.cluster, cx.now, AlertKind::Split, &peer, alert_text);
 
         let reason = "it also ran alone during the split".to_owned();

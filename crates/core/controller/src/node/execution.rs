@@ -123,7 +123,7 @@ impl Node {
         attributes.set_local_attribute(cluster, now, QUARANTINES_ATTRIBUTE, self.dc.quarantines_attribute(cluster));
         attributes.set_local_attribute(cluster, now, hearth_forecast::NO_CARRIER_ATTRIBUTE, no_carrier);
         let is_settling = cluster.connectivity().is_only_settling(now).then(|| "yes".to_owned());
-        attributes.set_local_attribute(cluster, now, hearth_forecast::SETTLING_ATTRIBUTE, is_settling);
+        attributes.set_local_attribute(cluster, now, hearth_scheduler::SETTLING_ATTRIBUTE, is_settling);
         attributes.set_local_attribute(
             cluster,
             now,

@@ -1,12 +1,13 @@
 //! Supplies the live facts for the forecast, and puts its result into the status.
 
 use crate::lease::watchdog::is_software_watchdog;
+use crate::report::summary::join_names;
 use crate::report::view::ReportContext;
 use hearth_api::{GroupView, Status};
 use hearth_cib::ClusterState;
 use hearth_forecast::{Forecast, ForecastInputs, Risk, Watchdog, readiness_risk};
 use hearth_scheduler::{LiveView, Plan};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of entries in [`GroupView::losses`] and [`GroupView::standbys`], so that the status of a large
 /// cluster stays small.
@@ -75,11 +76,16 @@ pub(super) fn describe_first_risk(state: &ClusterState, status: &Status, forecas
         .filter(|(.., risk)| is_fault(risk))
         .min_by_key(|candidate| *candidate.2 == Risk::Constraints)?;
     let (label, view) = (status.groups[index].label(), loss.to_status_view(state, &state.model.groups[index]));
-    if !matches!(risk, Risk::StandbyObstacle { .. } | Risk::Unscored { .. }) {
+    let lacks_backup = |risk: &Risk| matches!(risk, Risk::StandbyObstacle { .. } | Risk::Unscored { .. });
+    if !lacks_backup(risk) {
         return Some(view.describe_for_group(label));
     }
 
-    let suffix = if status.groups.len() > 1 { format!(" for {label}") } else { String::new() };
+    let affected: BTreeSet<usize> =
+        forecast.risks().filter(|(.., risk)| lacks_backup(risk)).map(|(index, ..)| index).collect();
+    let labels: Vec<&str> = affected.iter().map(|index| status.groups[*index].label()).collect();
+    let suffix =
+        if labels.len() < status.groups.len() { format!(" for {}", join_names(&labels)) } else { String::new() };
     let remedy = view.remedy.map(|remedy| format!(" {remedy}")).unwrap_or_default();
     Some(format!("There is no backup node{suffix}: {}.{remedy}", risk.reason(&loss.node)))
 }

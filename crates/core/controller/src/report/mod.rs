@@ -158,6 +158,10 @@ impl ReportContext<'_> {
                 .map(|(name, node)| (name.to_string(), node.generation.0))
                 .collect(),
             unprobed_nodes: unprobed_nodes(self.cluster),
+            checks: (state.into_iter().flat_map(|state| state.model.resources()))
+                .filter(|(_, spec)| spec.is_check())
+                .map(|(_, spec)| spec.id.to_string())
+                .collect(),
             has_left: member.is_some_and(|node| node.member == hearth_cib::MemberState::Left),
             service: service_sentence,
             details,

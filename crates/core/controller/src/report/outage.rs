@@ -8,7 +8,7 @@ use crate::resources::blocked_starts::delayed_operation;
 use hearth_api::{GroupHealth, GroupView, Health, ResourceView, RunState, Status};
 use hearth_cib::ClusterState;
 use hearth_scheduler::Plan;
-use hearth_types::{GroupSpec, NodeName, OpAction, Timestamp};
+use hearth_types::{GroupSpec, NodeName, OnFail, OpAction, Timestamp};
 
 /// Returns the state of a group that is not started, naming the members that are missing if others are running.
 fn describe_group_outage(group: &GroupView, status: &Status) -> String {
@@ -110,6 +110,9 @@ impl ReportContext<'_> {
                 let offline = offline.map(|clause| format!(", and {clause}")).unwrap_or_default();
                 format!("{}{offline}.", describe_group_outage(worst, status))
             }
+            false if self.is_left_untouched(cluster_state, spec) => {
+                format!("{} has failed: {}.", worst.label(), worst.reason.trim_end_matches('.'))
+            }
             false => format!("{}: {}.", describe_group_outage(worst, status), worst.reason.trim_end_matches('.')),
         };
         let others = clause_about(&others, "also down").map(|clause| format!("{clause}."));
@@ -119,6 +122,15 @@ impl ReportContext<'_> {
             .with_detail(others)
             .with_detail(describe_running_count(status).filter(|_| is_any_running));
         Some(headline.with_detail(describe_unwritable_nodes(status)))
+    }
+
+    /// Returns true if `on_fail block` is in effect for a member. It is no longer monitored, so it may have been repaired.
+    fn is_left_untouched(&self, cluster_state: &ClusterState, group: &GroupSpec) -> bool {
+        let Some(assignment) = cluster_state.assignments.get(&group.id) else { return false };
+        let policy = self.cluster.failure_policy();
+        let mut failures =
+            group.resources.iter().filter_map(|it| cluster_state.blocking_failure(&policy, &it.id, &assignment.node));
+        failures.any(|(_, response, _)| response == OnFail::Block)
     }
 
     /// Returns the command that ends the draining of a reachable node, if a group has no node that can start it.

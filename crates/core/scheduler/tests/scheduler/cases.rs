@@ -116,6 +116,7 @@ fn every_stored_spelling_of_a_condition_is_recognised() {
         (Condition::CheckFails, &["fails the check"]),
         (Condition::CheckPending, &["has no result of the check"]),
         (Condition::NoLink, &["has no link for", "has no carrier for"]),
+        (Condition::UnstableLink, &["has a recently flapping link for"]),
         (Condition::LacksAgent, &["lacks"]),
     ];
     for (condition, spellings) in stored {

@@ -93,7 +93,7 @@ fn add_timeline(socket: &Path, archive: &mut ReportArchive) {
         }
     };
 
-    let all_events = past_events::EventQuery { last: None, subject: None, since_ms: 0, hides_detail: false };
+    let all_events = past_events::EventQuery { last: None, subjects: None, since_ms: 0, hides_detail: false };
     let earlier = past_events::recording_dir(socket)
         .map(|directory| past_events::read_events(&directory, current.first(), &all_events));
     let events = earlier.unwrap_or_default().events.into_iter().chain(current);

@@ -61,6 +61,9 @@ fn a_link_that_has_flapped_still_counts_for_a_failover() {
     cluster.run(ms(1000));
     assert_published(&cluster, B, "link-settling");
     assert_eq!(risk(&cluster), None);
+    let refusal =
+        cluster.request_and_wait(A, Request::Move { name: None, from: None, to: Some("b".into()), wait: true });
+    assert!(format!("{refusal:?}").contains("has a recently flapping link for 10.0.0.50"), "{refusal:?}");
 
     cluster.act(&Act::PowerOff(A));
     cluster.wait_for(ms(5000), "b serves the address", |cluster| cluster.owner() == Some(B));

@@ -126,7 +126,7 @@ fn group_finding(status: &Status, group: &GroupView) -> ConditionFinding {
         (_, Some(_)) if status.internal.has_left => ConditionFinding::Unknown,
         (Some(GroupHealth::Failed), _) if status.maintenance.is_empty() || has_run() => {
             let members = Vec::from_iter(status.resources.iter().filter(|member| member.group == group.id));
-            let services = || members.iter().filter(|member| !member.id.starts_with("check::"));
+            let services = || members.iter().filter(|member| !status.internal.checks.contains(&member.id));
             let state = match status.quorum {
                 false => "may be down",
                 true if services().count() < members.len()

@@ -7,7 +7,7 @@ use hearth_api::{CONFIG_BYTES_MAX, ChangeError, ConfigFiles, FileCheck};
 use hearth_config::{Config, NodeListChange};
 use hearth_types::NodeName;
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 /// The time for which a change waits for the verdict on the previous one.
@@ -79,16 +79,28 @@ pub(super) fn reject_outdated_checks(old: &Config, new: &Config) -> Result<(), C
         config.resources.resources().filter_map(|(_, spec)| Some(spec.address()?.ip)).collect()
     };
     let removed = &virtual_ips(old) - &virtual_ips(new);
-    for (_, check) in new.resources.resources().filter(|(_, spec)| spec.is_check()) {
-        let words = check.args.iter().flat_map(|argument| argument.split(['/', '[', ']', '@', '=']));
-        let mut ips =
-            words.filter_map(|word| word.parse().or_else(|_| word.parse().map(|it: SocketAddr| it.ip())).ok());
-        if let Some(ip) = ips.find(|ip| removed.contains(ip)) {
-            let text = format!("this change removes {ip}, but {} still tests that address", check.id);
+    let members = new.resources.resources().filter(|(_, spec)| spec.is_check());
+    let members = members.map(|(_, spec)| (spec.id.as_str(), spec.args.join("::")));
+    let node_checks = new.model.graph.checks().values().flatten().map(|check| &check.attribute);
+    let others = node_checks.chain(new.readiness_tests.values().flatten()).map(|word| (word.as_str(), word.clone()));
+    for (name, command) in members.chain(others) {
+        if let Some(ip) = removed.iter().find(|ip| names_address(&command, **ip)) {
+            let text = format!("this change removes {ip}, but {} still tests that address", crate::secrets::mask(name));
             return Err(ChangeError::refused(text).help("change the check too, or add --force"));
         }
     }
     Ok(())
+}
+
+/// Returns true if `text` contains `ip`, and not only as a part of a longer address or name.
+fn names_address(text: &str, ip: IpAddr) -> bool {
+    let (text, ip) = (text.to_ascii_lowercase(), ip.to_string());
+    let continues = |character: char| character.is_ascii_alphanumeric() || character == '.';
+    text.match_indices(&ip).any(|(at, _)| {
+        let after = &text[at + ip.len()..];
+        let has_more_groups = ip.contains(':') && after.starts_with(':') && !after.starts_with("::");
+        !text[..at].ends_with(continues) && !after.starts_with(continues) && !has_more_groups
+    })
 }
 
 /// Fails if any node refuses the files, and reports the reasons of the first such node.
@@ -146,4 +158,22 @@ pub(super) fn await_earlier_verdict(cluster: &ClusterClient<'_>) -> Result<(), C
         Ok(if cluster.reopen()?.history.is_verifying { Err(error) } else { Ok(()) })
     };
     poll_until_ok(VERDICT_TIMEOUT, has_verdict)?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_found_only_as_a_whole() {
+        let names = |text, ip: &str| names_address(text, ip.parse().unwrap());
+        for text in ["tcp::10.0.0.5::80", "http://10.0.0.5:8080/", "dig::@10.0.0.5", "--host=10.0.0.5"] {
+            assert!(names(text, "10.0.0.5"), "{text}");
+        }
+        for text in ["http://10.0.0.50/", "110.0.0.5", "10.0.0.5.example.org"] {
+            assert!(!names(text, "10.0.0.5"), "{text}");
+        }
+        assert!(names("http://[2001:DB8::5]:80/", "2001:db8::5") && names("ping::2001:db8::5::-c1", "2001:db8::5"));
+        assert!(!names("2001:db8::5:1", "2001:db8::5") && !names("2001:db8::5a", "2001:db8::5"));
+    }
 }

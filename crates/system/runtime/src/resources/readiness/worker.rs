@@ -19,6 +19,8 @@ const MIN_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(300);
 /// The longest pause while a test is failing, so that a repair is noticed soon.
 const MAX_PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(20);
+/// The pause after a group's first failure. It is short, so that a fault that has already ended causes no alert.
+const PAUSE_AFTER_NEW_FAILURE: Duration = Duration::from_secs(6);
 /// The ratio of a pause to the duration of the round before it, which bounds the cost of slow or many tests.
 const PAUSE_FACTOR: u32 = 200;
 /// The time from a change to the next round, so that the tests do not slow down a failover.
@@ -72,7 +74,11 @@ impl ReadinessWorker {
             // A reason may contain a time or a process id, which must not cause a write in every round.
             let without_digits =
                 |(group, reason): (&GroupId, &String)| (group.clone(), reason.replace(char::is_numeric, ""));
-            if std::mem::replace(&mut reported, failures.iter().map(without_digits).collect()) != reported {
+            let previous = std::mem::replace(&mut reported, failures.iter().map(without_digits).collect());
+            if reported.keys().any(|group| !previous.contains_key(group)) {
+                due_at = Instant::now() + PAUSE_AFTER_NEW_FAILURE;
+            }
+            if previous != reported {
                 to_loop.send_input(Input::Readiness(failures));
             }
             requesters.drain(..).for_each(|requester| drop(requester.send(results.clone())));

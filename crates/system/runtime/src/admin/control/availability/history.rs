@@ -32,7 +32,7 @@ pub(super) struct GroupHistory {
     pub unobserved_since_ms: Option<u64>,
     /// The enabled members that the group had when this daemon last saw it running.
     #[serde(skip)]
-    pub last_members: Vec<String>,
+    pub last_members: Members,
     /// True from the time at which a clone does not need this instance until it is running again.
     #[serde(skip)]
     pub is_spare: bool,
@@ -51,6 +51,21 @@ pub(super) struct GroupHistory {
     /// The circumstances of the outage in progress, if it began without a quorum.
     #[serde(skip)]
     pub presumed: Option<PresumedOutage>,
+}
+
+/// The ids of some members of a group, in their order.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Members {
+    all: Vec<String>,
+    /// The members other than checks.
+    services: Vec<String>,
+}
+
+impl Members {
+    pub(super) fn new<'a>(ids: impl IntoIterator<Item = &'a String>, status: &Status) -> Members {
+        let all = Vec::from_iter(ids.into_iter().cloned());
+        Members { services: all.iter().filter(|id| !status.internal.checks.contains(*id)).cloned().collect(), all }
+    }
 }
 
 /// The beginning of an outage that the nodes could not agree on. The group may have kept running on a silent node.
@@ -94,7 +109,7 @@ impl Location {
 }
 
 impl GroupHistory {
-    pub(super) fn new(since_ms: u64, location: Location, last_members: Vec<String>) -> GroupHistory {
+    pub(super) fn new(since_ms: u64, location: Location, last_members: Members) -> GroupHistory {
         GroupHistory { since_ms, last_location: Some(location), last_members, ..GroupHistory::default() }
     }
 
@@ -103,21 +118,17 @@ impl GroupHistory {
     pub(super) fn is_only_growing(&self, group: &GroupView, status: &Status) -> bool {
         let is_here = matches!(&self.last_location, Some(Location::Node(node)) if group.node.as_ref() == Some(node));
         let keeps_old_members = || {
-            let is_service = |id: &&String| !id.starts_with("check::");
-            let mut old = Vec::from_iter(self.last_members.iter().filter(is_service));
-            let new = Vec::from_iter(group.resources.iter().filter(is_service));
-            if old.starts_with(&new) {
-                old = new;
-            }
+            let (old, new) = (&self.last_members.services, Members::new(&group.resources, status).services);
+            let old = if old.starts_with(&new) { &new } else { old };
             let members = status.resources.iter().filter(|member| member.group == group.id);
             // A new member other than an address restarts the later ones, which only their node sees.
-            let services = members.filter(|member| is_service(&&member.id));
-            let kept = services.take_while(|member| old.contains(&&member.id) || member.gate.is_some());
-            kept.filter(|member| old.contains(&&member.id) && member.state == RunState::Started).count() == old.len()
+            let services = members.filter(|member| !status.internal.checks.contains(&member.id));
+            let kept = services.take_while(|member| old.contains(&member.id) || member.gate.is_some());
+            kept.filter(|member| old.contains(&member.id) && member.state == RunState::Started).count() == old.len()
         };
         is_here
             && matches!(group.state, RunState::Starting | RunState::Stopped)
-            && group.resources != self.last_members
+            && group.resources != self.last_members.all
             && keeps_old_members()
     }
 
@@ -275,18 +286,20 @@ mod tests {
         };
         let resources = serde_json::from_value(words(new).iter().map(member).collect()).unwrap();
         let group = json!({ "id": "web", "state": "starting", "node": "a", "preferred": [], "resources": words(new), "reason": "" });
-        let history = GroupHistory::new(0, Location::Node("a".into()), words(old));
-        !history.is_only_growing(&serde_json::from_value(group).unwrap(), &Status { resources, ..Status::default() })
+        let mut status = Status { resources, ..Status::default() };
+        status.internal.checks = words("alive healthy").into_iter().collect();
+        let history = GroupHistory::new(0, Location::Node("a".into()), Members::new(&words(old), &status));
+        !history.is_only_growing(&serde_json::from_value(group).unwrap(), &status)
     }
 
     #[test]
     fn an_edit_is_an_outage_only_if_it_interrupts_a_service() {
-        assert!(!is_outage("db check::x", "db Delay check::x", "db"));
-        assert!(!is_outage("db Delay check::x", "db check::x", "db"));
-        assert!(!is_outage("db check::x", "db check::y", "db"));
-        assert!(is_outage("db web check::x", "db Delay web check::x", "db web"));
-        assert!(is_outage("db nginx check::x", "db apache2 check::x", "db"));
-        assert!(is_outage("db web check::x", "web check::x", "web"));
-        assert!(is_outage("db check::x", "db check::x", "db"));
+        assert!(!is_outage("db alive", "db Delay alive", "db"));
+        assert!(!is_outage("db Delay alive", "db alive", "db"));
+        assert!(!is_outage("db alive", "db healthy", "db"));
+        assert!(is_outage("db web alive", "db Delay web alive", "db web"));
+        assert!(is_outage("db nginx alive", "db apache2 alive", "db"));
+        assert!(is_outage("db web alive", "web alive", "web"));
+        assert!(is_outage("db alive", "db alive", "db"));
     }
 }

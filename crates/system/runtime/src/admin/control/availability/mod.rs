@@ -17,7 +17,7 @@ use crate::persistence::vault;
 use crate::resources::readiness::ReadinessTester;
 use hearth_api::{AvailabilityView, GroupHealth, GroupView, Incident, IncidentKind, Reply, Request, RunState, Status};
 use hearth_controller::Input;
-use history::{DAY_MS, GroupHistory, Location, Outage, UNOBSERVED_CAUSE};
+use history::{DAY_MS, GroupHistory, Location, Members, Outage, UNOBSERVED_CAUSE};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -282,7 +282,7 @@ impl Availability {
         let is_new = |incident: &&Incident| incident.ended_at.is_none_or(|index| index > previous_index);
         let disabled: BTreeSet<&String> = status.resources.iter().filter(|it| it.disabled).map(|it| &it.id).collect();
         let enabled_members =
-            |group: &GroupView| Vec::from_iter(group.resources.iter().filter(|id| !disabled.contains(id)).cloned());
+            |group: &GroupView| Members::new(group.resources.iter().filter(|id| !disabled.contains(id)), status);
 
         for group in &status.groups {
             if group.health == Some(GroupHealth::Spare) {
