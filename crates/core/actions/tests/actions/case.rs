@@ -12,7 +12,10 @@ pub struct Case {
 }
 
 fn spec(id: &str) -> ResourceSpec {
-    let (name, instance) = hearth_types::Instance::split(id);
+    let (name, mut instance) = hearth_types::Instance::split(id);
+    if let hearth_types::Instance::OnNode(suffix) = instance {
+        instance = suffix.parse().map_or(instance, hearth_types::Instance::Numbered);
+    }
     let address = |ip| AddressSpec { ip, prefix: None, interface: None, label: None, broadcast: None };
     let primitive = ResourceSpec {
         id: name.into(),
@@ -35,20 +38,30 @@ fn instance(node: &str, words: &[&str]) -> Instance {
     for word in words {
         match *word {
             "running" => {}
+            "stopped" => instance = Instance::stopped(&node.into()),
             "due" => instance.phase = Phase::Stopped,
             "planned" => (instance.phase, instance.is_assigned) = (Phase::Stopped, false),
             "starting" => instance.phase = Phase::Starting,
+            "stopping" => instance.phase = Phase::Stopping,
+            "unprobed" => instance.phase = Phase::Unknown,
+            "restarting" => (instance.phase, instance.stop_cause) = (Phase::Restarting, Some(StopCause::Failure)),
+            "missing" => (instance.phase, instance.stop_cause) = (Phase::Failed, Some(StopCause::Repair)),
+            "unreported" => instance.has_unreported_failure = true,
             "failed" => (instance.phase, instance.stop_cause) = (Phase::Failed, Some(StopCause::Failure)),
             "changed" => instance.stop_cause = Some(StopCause::Change),
             "undecided" => instance.stop_cause = Some(StopCause::Undecided),
             "unwanted" => (instance.is_wanted, instance.stop_cause) = (false, Some(StopCause::Placement)),
             "withdrawn" => instance.is_assigned = false,
             "unmanaged" => (instance.control, instance.stop_cause) = (Control::Unmanaged, None),
+            "pinned" => instance.control = Control::Pinned,
+            "expendable" => instance.is_expendable = true,
+            "retained" => instance.retain_promotion(),
             "stuck" => instance.control = Control::Stuck,
             "stalled" => instance.is_stalled = true,
             "migrating" => instance.is_migrating = true,
             "silent" => instance.presence = Presence::Silent,
             "leaving" => instance.presence = Presence::Leaving,
+            "uncoordinated" => instance.presence = Presence::Uncoordinated,
             "lost" => instance.presence = Presence::Lost,
             "newer" => instance.assigned_at = Some(AssignmentId(1)),
             _ => panic!("unknown fact `{word}`"),
@@ -57,20 +70,48 @@ fn instance(node: &str, words: &[&str]) -> Instance {
     instance
 }
 
+/// A removed resource, with the members of its former group.
+struct Removal {
+    spec: ResourceSpec,
+    earlier: Option<ResourceId>,
+    later: Vec<ResourceId>,
+}
+
+impl Removal {
+    fn parse(id: &str, place: &[&str]) -> Removal {
+        let (earlier, rest) = match place {
+            ["after", earlier, rest @ ..] => (Some((*earlier).into()), rest),
+            _ => (None, place),
+        };
+        let later = match rest {
+            [] => Vec::new(),
+            ["before", later @ ..] => later.iter().map(|id| (*id).into()).collect(),
+            _ => panic!("unknown place {place:?}"),
+        };
+        Removal { spec: spec(id), earlier, later }
+    }
+
+    fn definition(&self) -> RemovedResource<'_> {
+        RemovedResource { spec: &self.spec, earlier: self.earlier.as_ref(), later: &self.later }
+    }
+}
+
 impl Case {
     pub fn parse(text: &str) -> Case {
         let (mut groups, mut crm, mut observer, mut removed) = (Vec::new(), String::new(), None, Vec::new());
         let (mut facts, mut instances) = (BTreeMap::<ResourceId, Vec<Instance>>::new(), Vec::new());
         for line in text.lines() {
             match &line.split_whitespace().collect::<Vec<_>>()[..] {
-                [] | ["=", ..] => {}
+                [] | ["=" | "?", ..] => {}
                 ["groups", ..] => groups.extend(line["groups".len()..].split('|').map(|members| {
                     let resources: Vec<ResourceSpec> = members.split_whitespace().map(spec).collect();
                     GroupSpec { id: resources[0].id.as_str().into(), preferred_nodes: Vec::new(), resources }
                 })),
                 ["seen", "by", node] => observer = Some(NodeName::from(*node)),
-                ["removed", id, "before", later @ ..] => {
-                    removed.push((spec(id), later.iter().map(|id| ResourceId::from(*id)).collect::<Vec<_>>()));
+                ["removed", id, place @ ..] => removed.push(Removal::parse(id, place)),
+                [id, "owns", "nothing"] => {
+                    let mut specs = groups.iter_mut().flat_map(|group: &mut GroupSpec| &mut group.resources);
+                    specs.find(|spec| spec.id.as_str() == *id).expect("a member").exclusive_objects = [].into();
                 }
                 [id, "on", node, words @ ..] => {
                     facts.entry((*id).into()).or_default().push(instance(node, words));
@@ -90,7 +131,7 @@ impl Case {
             model: &model,
             graph: &constraints,
             observer: observer.as_ref(),
-            removed: removed.iter().map(|(spec, later)| RemovedResource { spec, earlier: None, later }).collect(),
+            removed: removed.iter().map(Removal::definition).collect(),
             replacements: Vec::new(),
             colocated_groups: Vec::new(),
         });
