@@ -151,6 +151,7 @@ impl Solver<'_> {
     /// close a cycle.
     pub(crate) fn add_serialization(&mut self) {
         let (actions, mut is_ready) = (self.pending_actions(), vec![false; 2 * self.slots.len()]);
+        let mut is_released = is_ready.clone();
         for action in &actions {
             let is_ready_member = |wait: &Wait| {
                 matches!(wait.kind, BlockerKind::Member | BlockerKind::OwnStop)
@@ -159,10 +160,15 @@ impl Solver<'_> {
             let is_next =
                 self.node(*action).is_some_and(|node| node.is_possible && node.waits.iter().all(is_ready_member));
             is_ready[self.position(*action)] = is_next;
+
+            // An action must not come before one that it is waiting for.
+            let mut awaited = self.node(*action).into_iter().flat_map(|node| &node.waits).filter_map(Wait::target);
+            is_released[self.position(*action)] =
+                self.is_released(*action) && (!is_next || awaited.all(|target| is_released[self.position(target)]));
         }
 
         let precedence =
-            |action: ActionRef| (!self.has_begun(action), !self.is_released(action), self.position(action));
+            |action: ActionRef| (!self.has_begun(action), !is_released[self.position(action)], self.position(action));
         let rival_of = |action: ActionRef| {
             let (own, resource) = (&self.slots[action.slot], self.resource_of(action.slot));
             let orders = self.topology.vertex_of(own.resource).orders.iter();

@@ -54,30 +54,30 @@ impl Topology {
     /// Returns the vertices, each after its predecessors.
     ///
     /// A compiled graph has no cycle, but it may come from other files than the groups. A cycle is then broken at its first
-    /// vertex in the model, which keeps the order within each group.
+    /// vertex in the model, which keeps the order within each group. The former order of removed members yields to the present one.
     fn sorted_vertices(&self) -> Vec<usize> {
         let count = self.vertices.len();
-        let (mut later, mut unsorted_predecessors) = (vec![Vec::new(); count], vec![0_usize; count]);
+        // Each vertex has separate counts of its configured and its former predecessors.
+        let (mut later, mut unsorted_predecessors) = (vec![Vec::new(); count], vec![[0_usize; 2]; count]);
         let configured = (0..count)
-            .flat_map(|vertex| self.earlier_vertices(vertex).into_iter().map(move |earlier| (earlier, vertex)));
-        let former = self.resources.iter().filter(|resource| resource.group.is_none()).flat_map(|removed| {
-            removed.former_followers.iter().map(|follower| (removed.vertex, self.resources[*follower].vertex))
+            .flat_map(|vertex| self.earlier_vertices(vertex).into_iter().map(move |earlier| (earlier, vertex, 0)));
+        let former = self.resources.iter().flat_map(|resource| {
+            resource.former_followers.iter().map(|follower| (resource.vertex, self.resources[*follower].vertex, 1))
         });
-        for (earlier, vertex) in configured.chain(former).filter(|(earlier, vertex)| earlier != vertex) {
-            later[earlier].push(vertex);
-            unsorted_predecessors[vertex] += 1;
+        for (earlier, vertex, kind) in configured.chain(former).filter(|(earlier, vertex, _)| earlier != vertex) {
+            later[earlier].push((vertex, kind));
+            unsorted_predecessors[vertex][kind] += 1;
         }
 
-        let mut remaining: BTreeSet<(bool, usize)> =
-            (0..count).map(|vertex| (unsorted_predecessors[vertex] > 0, vertex)).collect();
+        let key = |vertex: usize, counts: [usize; 2]| (counts.map(|count| count > 0), vertex);
+        let mut remaining: BTreeSet<_> = (0..count).map(|vertex| key(vertex, unsorted_predecessors[vertex])).collect();
         let mut sorted = Vec::with_capacity(count);
         while let Some((_, vertex)) = remaining.pop_first() {
             sorted.push(vertex);
-            for next in &later[vertex] {
-                unsorted_predecessors[*next] -= 1;
-                if unsorted_predecessors[*next] == 0 && remaining.remove(&(true, *next)) {
-                    remaining.insert((false, *next));
-                }
+            for &(next, kind) in &later[vertex] {
+                let is_remaining = remaining.remove(&key(next, unsorted_predecessors[next]));
+                unsorted_predecessors[next][kind] -= 1;
+                remaining.extend(is_remaining.then(|| key(next, unsorted_predecessors[next])));
             }
         }
         sorted
