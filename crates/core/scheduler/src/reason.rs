@@ -125,8 +125,8 @@ const CONDITION_SPELLINGS: &[(Condition, &[&str], &str)] = &[
     (Condition::Unclean, &["is unclean:"], "was unclean:"),
     (
         Condition::Silent,
-        &["is not sending heartbeats", "sends no heartbeat", "is silent"],
-        "was not sending heartbeats",
+        &["is not responding", "is not sending heartbeats", "sends no heartbeat", "is silent"],
+        "was not responding",
     ),
     (Condition::CannotWrite, &["cannot write its state"], "could not write its state"),
     (Condition::ShuttingDown, &["is shutting down", "is stopping"], "was shutting down"),

@@ -74,7 +74,11 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
     if let Some(name) = &options.subject
         && let Ok(status) = crate::status::fetch_status(socket, RESPONSE_TIMEOUT)
     {
-        query.subjects = Some(resolve_subjects(&status, name));
+        let subjects = resolve_subjects(&status, name);
+        if subjects.is_none() {
+            eprintln!("note: no configured node, group or resource is named `{}`", hearth_display::sanitize(name));
+        }
+        query.subjects.iter_mut().for_each(|all| all.extend(subjects.iter().flatten().cloned()));
         renderer.status = Some(status);
     }
 
@@ -113,17 +117,16 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
     Err(closed_error(socket))
 }
 
-/// Returns the subjects of the events about `name`, which may be abbreviated. It is included itself, because it may have been
-/// removed from the configuration.
-fn resolve_subjects(status: &Status, name: &str) -> BTreeSet<String> {
+/// Returns the subjects of the events about `name`, which may be abbreviated. Returns `None` if nothing has that name.
+fn resolve_subjects(status: &Status, name: &str) -> Option<Vec<String>> {
     let nodes = status.nodes.iter().filter(|node| node.name == name).map(|_| (Vec::new(), Some(NameMatch::Exact)));
     let resources = status.resources.iter().map(|resource| (vec![&resource.id], NameMatch::of(&resource.id, name)));
     let groups = status.groups.iter().map(|group| {
         let subjects = Vec::from_iter(group.resources.iter().chain([&group.id]));
         (subjects, NameMatch::of_group(&group.id, group.name.as_deref(), name))
     });
-    let closest = closest_matches(nodes.chain(resources).chain(groups)).into_iter().flat_map(|(_, subjects)| subjects);
-    closest.flatten().cloned().chain([name.to_owned()]).collect()
+    let (_, closest) = closest_matches(nodes.chain(resources).chain(groups))?;
+    Some(closest.into_iter().flatten().cloned().collect())
 }
 
 /// Merges the directors' events about real servers into the daemon's events, in order of time. Directors keep these

@@ -127,6 +127,15 @@ pub(crate) fn move_remedy(cluster: &Cluster, others: &BTreeSet<NodeName>) -> Str
         return format!("first run `hearth node online {node}`");
     }
 
+    let is_settling = |node: &NodeName| {
+        cluster
+            .cluster_state()
+            .is_some_and(|state| state.attribute(node, hearth_scheduler::SETTLING_ATTRIBUTE).is_some())
+    };
+    if others.iter().any(is_settling) {
+        return "wait until the link has been stable, which takes at most 5 minutes".to_owned();
+    }
+
     let mut maintenance = cluster.cluster_state().into_iter().flat_map(|state| state.maintenance.nodes.keys());
     match maintenance
         .find(|node| others.contains(*node) && (**node == *cluster.local() || cluster.members().is_alive(node)))

@@ -112,10 +112,7 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry) {
         Entry::Failback { by: requester, .. } => {
             (Severity::Info, "failback-requested", "record".to_owned(), describe_failback_request(entry, requester))
         }
-        Entry::FailureExpired { resource, node, action, .. } => {
-            let text = format!("The {action} failure of {resource} on {node} has expired; {node} may run it again.");
-            (Severity::Info, "failure-aged", resource.to_string(), text)
-        }
+        Entry::FailureExpired { resource, node, action, .. } => failure_expired_event(cluster, resource, node, *action),
         Entry::Maintain { subject, is_enabled, author, .. } => maintenance_event(cluster, subject, *is_enabled, author),
         Entry::Version { version, .. } => return report_version(cx, version),
         Entry::Verified { began_at_index, revert_reason: Some(harm), .. } => {
@@ -271,6 +268,18 @@ fn report_resource_event(cx: &mut Context<'_>, report: &hearth_cib::Report) {
         }
     };
     cx.note(severity, name, resource, text);
+}
+
+fn failure_expired_event(
+    cluster: &Cluster,
+    resource: &ResourceId,
+    node: &NodeName,
+    action: OpAction,
+) -> (Severity, &'static str, String, String) {
+    let is_last = !super::failure_expiry::has_expiring_failure(cluster, resource, node);
+    let effect = if is_last { format!("; {node} may run it again") } else { String::new() };
+    let text = format!("The {action} failure of {resource} on {node} has expired{effect}.");
+    (Severity::Info, "failure-aged", resource.to_string(), text)
 }
 
 fn groups_configured_event(groups: usize) -> (Severity, &'static str, String, String) {

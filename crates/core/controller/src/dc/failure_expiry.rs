@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::dc::flap_damping::{FlapDamping, last_owner, runs_elsewhere};
 use hearth_cib::{Capability, ClusterState, Entry, VerificationStage};
-use hearth_types::{FailureScope, GroupSpec, Index, NodeName, OpAction, ResourceId, Timestamp};
+use hearth_types::{FailureScope, GroupSpec, Index, NodeName, OpAction, ResourceId, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -123,13 +123,28 @@ fn max_retry_delay(cluster: &Cluster, resource: &ResourceId, node: &NodeName) ->
     };
     let is_fatal =
         cluster.graph().edges(spec).is_some() && [OpAction::Start, OpAction::Monitor].into_iter().any(is_fatal);
-    if awaits_operator || is_fatal || last_owner(state, group).is_some_and(has_node) {
+    if awaits_operator || is_fatal || is_moving(state, group) || last_owner(state, group).is_some_and(has_node) {
         return None;
     }
 
     let failure = state.failures.get(&(resource.clone(), node.clone(), OpAction::Start));
     let was_missing = failure.is_some_and(|failure| failure.code == Some(EXIT_NOT_INSTALLED));
     Some(if was_missing { MAX_NOT_INSTALLED_DELAY } else { MAX_RETRY_DELAY })
+}
+
+/// Returns true if a group has been withdrawn and is still stopping. Whether another node will take it is not known yet.
+fn is_moving(state: &ClusterState, group: &GroupSpec) -> bool {
+    let is_stopping = |member: &ResourceSpec| {
+        state.active_nodes(&member.id).any(|node| state.is_admitted(node) && !state.is_blocked(&member.id, node))
+    };
+    !state.assignments.contains_key(&group.id) && group.resources.iter().any(is_stopping)
+}
+
+/// Returns true if a resource has a failed start or monitor on a node.
+pub(super) fn has_expiring_failure(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> bool {
+    let has_failed =
+        |action| cluster.cluster_state().is_some_and(|state| state.failure_count(resource, node, action) > 0);
+    has_failed(OpAction::Start) || has_failed(OpAction::Monitor)
 }
 
 /// Returns true if a retry on `node` would take the healthy first members of a failed group away from another node.

@@ -9,6 +9,7 @@ use crate::alerts::alert_decided_entry;
 use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::dc::Dc;
+use crate::dc::failure_expiry::has_expiring_failure;
 use crate::effects::alert::AlertKind;
 use hearth_cib::{Capability, ClearSubject, ClusterState, Entry, MAX_ATTRIBUTE_BYTES};
 use hearth_scheduler::reason::Condition;
@@ -92,6 +93,7 @@ impl FlapDamping {
             .iter_mut()
             .find(|recurrence| recurrence.resource == *resource && recurrence.node == *node)
         {
+            Some(recurrence) if recurrence.last_expired_at == now => {}
             Some(recurrence) => {
                 recurrence.count = recurrence.count.saturating_add(1);
                 recurrence.last_expired_at = now;
@@ -181,7 +183,8 @@ impl Dc {
                     self.count_loss(cx, node);
                 }
             }
-            Entry::FailureExpired { resource, node, .. } => {
+            // A failed restart leaves two failures, and the retry follows the expiry of the last.
+            Entry::FailureExpired { resource, node, .. } if !has_expiring_failure(cx.cluster, resource, node) => {
                 self.flap_damping.record_failure_expiry(cx.now, resource, node)
             }
             // An operator who moves a group to a node trusts that node again.

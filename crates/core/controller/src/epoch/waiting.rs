@@ -81,7 +81,7 @@ impl WaitCondition {
                 let lease = cluster.config().cluster.timing.lease();
                 let evidence = cluster.connectivity().probes.host_evidence(now, peer, lease);
                 return Some(WaitCondition::with_remedy(format!(
-                    "{peer} is not sending heartbeats, but one of its addresses still answers{}: start hearthd there, or \
+                    "no heartbeats are arriving from {peer}, but one of its addresses still answers{}: start hearthd there, or \
                      switch that machine off; if it is off, run `hearth node confirm-off {peer}`",
                     evidence.map(|evidence| format!(" ({evidence})")).unwrap_or_default()
                 )));

@@ -263,7 +263,7 @@ impl Node {
                         let mut active = state.resources_active_on(from).filter_map(|id| state.model.resource(id));
                         active.any(|(group, _)| state.maintenance_of(&group.id).is_none())
                     });
-                    let detail = if has_resources { ": its groups will move away first" } else { "" };
+                    let detail = if has_resources { ": its groups will move away, or stop if they cannot" } else { "" };
                     let text = format!("{from} is shutting down{detail}.");
                     self.fx.events.record_cause(now, Severity::Info, "node-leaving", from, text);
                 }

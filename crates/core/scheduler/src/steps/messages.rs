@@ -191,7 +191,7 @@ impl Planner<'_> {
     pub(super) fn list_obstacles(&self, group: &GroupSpec) -> Option<String> {
         let candidates = self.nodes_with_obstacles(group);
         let describe = |candidate: &Candidate| {
-            Some(conditions::obstacle_reason(&candidate.node, &candidate.obstacle.as_ref()?.text))
+            Some(conditions::obstacle_reason(&candidate.node, render_condition(&candidate.obstacle.as_ref()?.text)))
         };
         let mut descriptions: Vec<String> = candidates.iter().filter_map(describe).collect();
         if (1..candidates.len()).contains(&descriptions.len())

@@ -99,7 +99,7 @@ fn every_stored_spelling_of_a_condition_is_recognised() {
         (Condition::ShutDown, &["has shut down cleanly", "has stopped in order"]),
         (Condition::NotJoined, &["has not joined yet"]),
         (Condition::Unclean, &["is unclean:"]),
-        (Condition::Silent, &["is not sending heartbeats", "sends no heartbeat", "is silent"]),
+        (Condition::Silent, &["is not responding", "is not sending heartbeats", "sends no heartbeat", "is silent"]),
         (Condition::CannotWrite, &["cannot write its state"]),
         (Condition::ShuttingDown, &["is shutting down", "is stopping"]),
         (Condition::Maintenance, &["is in maintenance"]),

@@ -117,6 +117,13 @@ fn evaluate_conditions(status: &Status) -> Vec<(Condition, ConditionFinding)> {
     all
 }
 
+/// Returns true if a group has checks, and all of its other members are running.
+fn lacks_only_checks(status: &Status, group: &GroupView) -> bool {
+    let (checks, services): (Vec<_>, Vec<_>) =
+        status.group_members(group).partition(|member| status.internal.checks.contains(&member.id));
+    !checks.is_empty() && services.iter().all(|member| member.state == RunState::Started)
+}
+
 fn group_finding(status: &Status, group: &GroupView) -> ConditionFinding {
     let label = group.label();
     // Maintenance keeps a new group from starting, but does not explain why a running one went down.
@@ -125,21 +132,22 @@ fn group_finding(status: &Status, group: &GroupView) -> ConditionFinding {
         // This node left while the group was running elsewhere. It may have been removed from the cluster since.
         (_, Some(_)) if status.internal.has_left => ConditionFinding::Unknown,
         (Some(GroupHealth::Failed), _) if status.maintenance.is_empty() || has_run() => {
-            let members = Vec::from_iter(status.resources.iter().filter(|member| member.group == group.id));
-            let services = || members.iter().filter(|member| !status.internal.checks.contains(&member.id));
             let state = match status.quorum {
                 false => "may be down",
-                true if services().count() < members.len()
-                    && services().all(|member| member.state == RunState::Started) =>
-                {
-                    "is failing its check"
-                }
+                true if lacks_only_checks(status, group) => "is failing its check",
                 true => "is down",
             };
             ConditionFinding::Holds(format!("{label} {state}: {}.", group.reason.trim_end_matches('.')))
         }
         (Some(GroupHealth::Ok | GroupHealth::Unmanaged), Some(node)) => {
             ConditionFinding::Cleared(format!("{label} is running again, on {node}."))
+        }
+        (Some(GroupHealth::Changing), Some(node))
+            if status.interrupted_by_fault.contains(&group.id) && lacks_only_checks(status, group) =>
+        {
+            ConditionFinding::Holds(format!(
+                "{label} has been started on {node} after a fault, but is failing its check."
+            ))
         }
         (Some(GroupHealth::Changing), _) => ConditionFinding::Pending,
         (Some(GroupHealth::Disabled), _) => ConditionFinding::Cleared(format!("{label} is now stopped on purpose.")),
@@ -202,6 +210,21 @@ mod tests {
         assert_eq!(sent, ["shop is down: b is down.", "shop is running again, on a."]);
         assert_eq!(alert_texts(&[(0, &down), (9, &starting), (30, &starting), (31, &up), (32, &down)]), [""; 0]);
         assert_eq!(alert_texts(&[(0, &starting), (12, &down), (13, &starting), (20, &up)]), sent);
+    }
+
+    /// Harm: the owner restarts a service that keeps failing its check, and nobody is alerted until that start times out.
+    #[test]
+    fn a_check_that_does_not_pass_after_a_fault_is_reported() {
+        let member = |id, state| json!({ "id": id, "agent": "", "state": state, "group": "ip", "may_be_active": [] });
+        let mut waiting = sample_status("changing", "up", None);
+        waiting.resources =
+            serde_json::from_value(json!([member("web", "started"), member("alive", "starting")])).unwrap();
+        waiting.internal.checks.insert("alive".into());
+        assert_eq!(alert_texts(&[(0, &waiting), (10, &waiting)]), [""; 0]);
+
+        waiting.interrupted_by_fault.push("ip".into());
+        let alert = "shop has been started on a after a fault, but is failing its check.";
+        assert_eq!(alert_texts(&[(0, &waiting), (10, &waiting)]), [alert]);
     }
 
     #[test]

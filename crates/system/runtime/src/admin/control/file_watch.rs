@@ -7,6 +7,8 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 const EXAMINATION_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval while the files have errors, so that the warning ends soon after a correction.
+const INTERVAL_AFTER_ERROR: Duration = Duration::from_secs(1);
 
 impl ControlClients {
     /// Examines the files for as long as the daemon runs.
@@ -22,7 +24,8 @@ impl ControlClients {
             {
                 self.notify_state_changed();
             }
-            let _ = tokio::time::timeout(EXAMINATION_INTERVAL, deploy.wait_for_load()).await;
+            let interval = if effect.is_some() { INTERVAL_AFTER_ERROR } else { EXAMINATION_INTERVAL };
+            let _ = tokio::time::timeout(interval, deploy.wait_for_load()).await;
         }
     }
 }

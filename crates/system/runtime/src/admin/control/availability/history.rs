@@ -132,6 +132,15 @@ impl GroupHistory {
             && keeps_old_members()
     }
 
+    /// Updates the time of the last run on this node. `old_node` is where the group was running at the previous observation. A
+    /// drill can move it here and back between two observations, which only the new `incident` shows.
+    pub(super) fn note_local_run(&mut self, old_node: Option<&String>, incident: Option<&Incident>, status: &Status) {
+        let has_left = incident.is_some_and(|it| it.node == status.local && it.kind == IncidentKind::Planned);
+        if old_node.is_some_and(|node| *node == status.local || has_left) {
+            self.last_ran_ms = Some(status.wall_ms);
+        }
+    }
+
     /// Stops tracking a clone instance that its clone does not currently need, and keeps its history. Returns true if
     /// this ended an outage.
     pub(super) fn suspend_tracking(&mut self, now_ms: u64) -> bool {
@@ -290,6 +299,20 @@ mod tests {
         status.internal.checks = words("alive healthy").into_iter().collect();
         let history = GroupHistory::new(0, Location::Node("a".into()), Members::new(&words(old), &status));
         !history.is_only_growing(&serde_json::from_value(group).unwrap(), &status)
+    }
+
+    /// Harm: after a drill, the operator is told that the group has never run on the backup node.
+    #[test]
+    fn a_run_between_two_observations_counts_unless_it_has_failed() {
+        let last_run = |kind| {
+            let incident =
+                json!({ "node": "b", "kind": kind, "cause": "", "has_failed_recovery": false, "ended_at": 9 });
+            let status = Status { local: "b".into(), wall_ms: 7, ..Status::default() };
+            let mut history = GroupHistory::default();
+            history.note_local_run(Some(&"a".into()), Some(&serde_json::from_value(incident).unwrap()), &status);
+            history.last_ran_ms
+        };
+        assert_eq!([last_run(IncidentKind::Planned), last_run(IncidentKind::Fault)], [Some(7), None]);
     }
 
     #[test]

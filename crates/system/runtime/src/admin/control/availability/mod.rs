@@ -318,10 +318,8 @@ impl Availability {
                 Some(Location::Node(node)) => Some(node.clone()),
                 _ => None,
             };
-            if old_node.as_ref() == Some(&status.local) {
-                history.last_ran_ms = Some(now_ms);
-            }
             let incident = status.internal.incidents.get(&group.id).filter(is_new);
+            history.note_local_run(old_node.as_ref(), incident, status);
             let kind = incident.map_or(IncidentKind::Unknown, |incident| incident.kind);
 
             // If the group had to be started after this node joined, it was down until then. The exception is a group
