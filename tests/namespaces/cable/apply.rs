@@ -156,6 +156,17 @@ fn outdated_files_do_not_undo_newer_changes() {
     await_groups(&testbed, "b", 2);
 }
 
+/// Harm: an operator who has made an edit on both nodes learns to use `--force`.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn an_edit_that_both_nodes_have_is_no_conflict() {
+    let testbed = Testbed::start_with_address("");
+    ["a", "b"].into_iter().for_each(|node| edit_config(&testbed, node, "ha.cf", |text| text + "failure_timeout 77s\n"));
+    edit_config(&testbed, "a", "haresources", |text| text + SECOND_GROUP);
+    run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    await_groups(&testbed, "b", 2);
+}
+
 /// Harm: one mistyped character stops the service on all nodes.
 #[test]
 #[ignore = "needs root: ./run test"]

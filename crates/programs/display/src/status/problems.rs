@@ -28,8 +28,9 @@ pub(super) fn write_failures(page: &mut Page, status: &Status, style: &OutputSty
         let code = failure.code.map_or_else(|| "failed".to_owned(), |code| format!("returned {code}"));
         let at = clock::format_date(failure.wall_ms, &style.zone);
         let count = if failure.count > 1 { format!(", {} times so far", failure.count) } else { String::new() };
-        let expiry =
-            failure.expires_in_ms.map_or_else(String::new, |ms| format!(", expires in {} s", ms.div_ceil(1000)));
+        let expiry = failure
+            .expires_in_ms
+            .map_or_else(String::new, |ms| format!(", expires in at most {} s", ms.div_ceil(1000)));
         let (resource, action, node) = (&failure.resource, &failure.action, &failure.node);
         page.push_line(Tone::Bad, &format!("  * {resource} {action} on {node} {code} at {at}{count}{expiry}"));
         for line in failure.message.lines().filter(|line| !line.trim().is_empty()) {

@@ -334,7 +334,7 @@ fn apply_edit(
         }
         ConfigEdit::Check(files) | ConfigEdit::Version { files, .. } => {
             let has_edits = edit::has_edits(&dirs, &on_disk, &running.sources);
-            check.overwrites_edits = has_edits && on_disk != *files;
+            check.overwrites_edits = has_edits && edit::loses_edits(&on_disk, &running.sources, files);
             check.equivalent_files =
                 (has_edits && require_unedited(running).is_ok()).then(|| Box::new(on_disk.clone()));
             *sources = Sources { authkeys: running.sources.authkeys.clone(), ..with_files(sources, files) };

@@ -56,6 +56,13 @@ pub(crate) fn has_edits(directories: &Directories, on_disk: &ConfigFiles, runnin
         && VersionStore::new(&directories.state).installed_files().as_ref() != Some(on_disk)
 }
 
+/// Returns true if a file has been edited on disk, and `new` has another text for it.
+pub(crate) fn loses_edits(on_disk: &ConfigFiles, running: &Sources, new: &ConfigFiles) -> bool {
+    let running = config_files(running);
+    let mut texts = on_disk.texts().into_iter().zip(running.texts()).zip(new.texts());
+    texts.any(|((on_disk, running), new)| on_disk != running && on_disk != new)
+}
+
 /// Writes the files that differ from those on disk, and removes those that `files` does not contain. Either all changes
 /// are made or none.
 pub(crate) fn install_files(directories: &Directories, on_disk: &ConfigFiles, files: &ConfigFiles) -> io::Result<()> {

@@ -24,6 +24,9 @@ pub(super) struct GroupHistory {
     /// The time at which the group was last seen running on this node, in milliseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_ran_ms: Option<u64>,
+    /// True if the group had been taken off this node on request, and was not running yet at the last observation.
+    #[serde(skip)]
+    pub was_leaving: bool,
     /// The location at which this daemon last saw the group.
     #[serde(skip)]
     pub last_location: Option<Location>,
@@ -135,10 +138,11 @@ impl GroupHistory {
     /// Updates the time of the last run on this node. `old_node` is where the group was running at the previous observation. A
     /// drill can move it here and back between two observations, which only the new `incident` shows.
     pub(super) fn note_local_run(&mut self, old_node: Option<&String>, incident: Option<&Incident>, status: &Status) {
-        let has_left = incident.is_some_and(|it| it.node == status.local && it.kind == IncidentKind::Planned);
-        if old_node.is_some_and(|node| *node == status.local || has_left) {
+        let is_leaving = incident.is_some_and(|it| it.node == status.local && it.kind == IncidentKind::Planned);
+        if old_node == Some(&status.local) || (is_leaving && !self.was_leaving) {
             self.last_ran_ms = Some(status.wall_ms);
         }
+        self.was_leaving = is_leaving && incident.is_some_and(|it| it.ended_at.is_none());
     }
 
     /// Stops tracking a clone instance that its clone does not currently need, and keeps its history. Returns true if
@@ -304,15 +308,19 @@ mod tests {
     /// Harm: after a drill, the operator is told that the group has never run on the backup node.
     #[test]
     fn a_run_between_two_observations_counts_unless_it_has_failed() {
-        let last_run = |kind| {
-            let incident =
-                json!({ "node": "b", "kind": kind, "cause": "", "has_failed_recovery": false, "ended_at": 9 });
-            let status = Status { local: "b".into(), wall_ms: 7, ..Status::default() };
+        let last_run = |kind, ends: &[Option<u64>]| {
             let mut history = GroupHistory::default();
-            history.note_local_run(Some(&"a".into()), Some(&serde_json::from_value(incident).unwrap()), &status);
+            for (wall_ms, end) in (7..).zip(ends) {
+                let incident =
+                    json!({ "node": "b", "kind": kind, "cause": "", "has_failed_recovery": false, "ended_at": end });
+                let status = Status { local: "b".into(), wall_ms, ..Status::default() };
+                history.note_local_run(None, Some(&serde_json::from_value(incident).unwrap()), &status);
+            }
             history.last_ran_ms
         };
-        assert_eq!([last_run(IncidentKind::Planned), last_run(IncidentKind::Fault)], [Some(7), None]);
+        assert_eq!(last_run(IncidentKind::Planned, &[Some(9)]), Some(7));
+        assert_eq!(last_run(IncidentKind::Planned, &[None, None, Some(9)]), Some(7), "a long stop is no run");
+        assert_eq!(last_run(IncidentKind::Fault, &[Some(9)]), None);
     }
 
     #[test]
