@@ -11,6 +11,8 @@ const ATTRIBUTE_SET: &str = "hearth-outages";
 /// The time in milliseconds by which a reported outage may begin before this node's last observation. A peer dates an
 /// outage from the last heartbeat that it received, which can be that much earlier.
 const START_TOLERANCE_MS: u64 = 5000;
+/// The time in milliseconds by which two nodes may differ about the end of an outage that both have observed.
+const END_TOLERANCE_MS: u64 = 500;
 /// The maximum age in milliseconds of an outage that is reported because a peer's daemon was restarted.
 const RESTART_WINDOW_MS: u64 = 10_000;
 /// The maximum length of an attribute value.
@@ -103,6 +105,10 @@ impl Availability {
             let is_missed = |outage: &Outage| outage.from_ms < to_ms && outage.to_ms.is_some_and(|end| end > from_ms);
 
             for outage in reported.iter().filter(|outage| is_missed(outage)) {
+                if history.has_observed(outage) {
+                    continue;
+                }
+
                 // The reporting node may have been off for longer than this one, which saw the group running until
                 // `from_ms`. Move the start of such an outage to that time.
                 let tolerance_ms = if outage.is_estimate() { 0 } else { START_TOLERANCE_MS };
@@ -132,6 +138,12 @@ impl Availability {
 }
 
 impl GroupHistory {
+    /// Returns true if this node has observed a reported outage until its end. The peer may have dated that end slightly later.
+    fn has_observed(&self, reported: &Outage) -> bool {
+        let mut ends = self.outages.iter().filter(|local| !local.is_estimate()).filter_map(|local| local.to_ms);
+        ends.any(|end| reported.from_ms < end && reported.to_ms.is_some_and(|to| to.abs_diff(end) <= END_TOLERANCE_MS))
+    }
+
     /// Merges a reported failover from the `local` node while it was cut off. Only that node knows whether the group has kept
     /// running there, so it adds that to the cause for its peers. Returns true if the history has changed.
     fn merge_split_failover(&mut self, mut outage: Outage, local: &str) -> bool {
@@ -232,6 +244,17 @@ mod tests {
             availability.take_reports(&status_with_report(stored)).len()
         };
         assert_eq!([reports(6500, &[]), reports(6500, std::slice::from_ref(&outage)), reports(60_000, &[])], [1, 0, 0]);
+    }
+
+    /// Harm: after a power failure, a node replaces its last outage with the peer's observation of it.
+    #[test]
+    fn outage_that_ended_just_before_a_restart_is_kept() {
+        let outage = |from_ms, to_ms| Outage { from_ms, to_ms: Some(to_ms), ..Outage::default() };
+        let mut availability = Availability::default();
+        let history = GroupHistory { outages: vec![outage(900, 1000)], ..GroupHistory::default() };
+        availability.groups.insert("web".into(), history);
+        assert!(!availability.merge_reports(&status_with_report(&[outage(850, 1020)]), (1010, 6000)));
+        assert_eq!(availability.groups["web"].outages, [outage(900, 1000)]);
     }
 
     /// Harm: the last move before a power failure disappears from the history, because the blackout begins where it ends.
