@@ -54,7 +54,7 @@ impl Topology {
     /// Returns the vertices, each after its predecessors.
     ///
     /// A compiled graph has no cycle, but it may come from other files than the groups. A cycle is then broken at its first
-    /// vertex in the model, which keeps the order within each group. The former order of removed members yields to the present one.
+    /// vertex in the model, which keeps the order within each group. The configured order takes precedence over that of removed members.
     fn sorted_vertices(&self) -> Vec<usize> {
         let count = self.vertices.len();
         // Each vertex has separate counts of its configured and its former predecessors.

@@ -124,7 +124,7 @@ impl ReportContext<'_> {
         Some(headline.with_detail(describe_unwritable_nodes(status)))
     }
 
-    /// Returns true if `on_fail block` is in effect for a member. It is no longer monitored, so it may have been repaired.
+    /// Returns true if `on_fail block` is in effect for a member. Such a member is not monitored, so it may be running.
     fn is_left_untouched(&self, cluster_state: &ClusterState, group: &GroupSpec) -> bool {
         let Some(assignment) = cluster_state.assignments.get(&group.id) else { return false };
         let policy = self.cluster.failure_policy();

@@ -305,7 +305,7 @@ mod tests {
         !history.is_only_growing(&serde_json::from_value(group).unwrap(), &status)
     }
 
-    /// Harm: after a drill, the operator is told that the group has never run on the backup node.
+    /// Harm: after a drill, the dry run reports that the group has never run on the backup node.
     #[test]
     fn a_run_between_two_observations_counts_unless_it_has_failed() {
         let last_run = |kind, ends: &[Option<u64>]| {
