@@ -396,6 +396,7 @@ fn a_typo_that_would_stop_a_service_or_drop_a_heartbeat_path_is_refused() {
         ("haresources", "/eth0", "/eht0", "interface of 10.77.0.50/24/eht0"),
         ("haresources", "/eth0", "/eth1", "its network is on eth0, not on eth1"),
         ("haresources", "0.50/", "0.200/", "is using the address"),
+        ("haresources", "0.50/", "0.10/", "the address belongs to a"),
         ("haresources", "::one", "::one check::is_redy", "is_redy is not installed"),
         ("haresources", "::one", "::one needs::process:nothing", "needs::process:nothing fails"),
         ("ha.cf", "eth1", "eht1", "no interface eht1"),

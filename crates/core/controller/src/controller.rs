@@ -2,7 +2,7 @@
 //! decisions.
 
 use crate::admin::reload::reload_refusals;
-use crate::admin::review::{ConfigReview, review_config};
+use crate::admin::review::{ConfigReview, PreflightFailures, review_config};
 use crate::agreement::message::PeerMessage;
 use crate::idle::is_cheap_input;
 use crate::node::Node;
@@ -13,8 +13,7 @@ use crate::{Input, Output};
 use hearth_api::Status;
 use hearth_cib::ClusterState;
 use hearth_config::Config;
-use hearth_types::{FenceTask, ResourceId, Timestamp};
-use std::collections::BTreeSet;
+use hearth_types::{FenceTask, Timestamp};
 use std::time::Duration;
 
 /// The state machine of one node. It may be cloned only while [`Controller::can_be_cloned`] returns true.
@@ -62,10 +61,9 @@ impl Controller {
         reload_refusals(&self.node.lease, &self.node.cluster, now, config)
     }
 
-    /// Compares `config` with the resources that the cluster runs. `unstartable` lists the resources in `config` that
-    /// could not start on this node.
-    pub fn review_config(&self, config: &Config, unstartable: &BTreeSet<ResourceId>) -> ConfigReview {
-        review_config(&self.node.cluster, &self.node.dc, config, unstartable)
+    /// Compares `config` with the resources that the cluster runs.
+    pub fn review_config(&self, config: &Config, failures: &PreflightFailures) -> ConfigReview {
+        review_config(&self.node.cluster, &self.node.dc, config, failures)
     }
 
     /// Returns true if `bytes`, as received on a peer's channel, decode to a valid message.

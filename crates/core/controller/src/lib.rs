@@ -45,7 +45,7 @@ mod start;
 mod verifier;
 
 pub use admin::node_list::node_change_reply;
-pub use admin::review::{ConfigReview, ReloadPrecedence};
+pub use admin::review::{ConfigReview, PreflightFailures, ReloadPrecedence};
 pub use agreement::persist_barrier::{BarrierAction, PersistBarrier, bypasses_barrier};
 pub use background::Deferred;
 pub use controller::Controller;

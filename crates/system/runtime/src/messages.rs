@@ -71,8 +71,7 @@ pub(crate) struct ReloadQuery {
     pub(crate) config: Config,
     /// The indexes of the keys that the new authkeys no longer has.
     pub(crate) removed_keys: BTreeSet<u8>,
-    /// The resources in `config` whose agent is not installed on this node.
-    pub(crate) missing_agents: BTreeSet<hearth_types::ResourceId>,
+    pub(crate) failures: hearth_controller::PreflightFailures,
     /// The channel for the response: the reasons to refuse the reload, and the comparison with the cluster's resources.
     pub(crate) reply_tx: tokio::sync::oneshot::Sender<(Vec<String>, ConfigReview)>,
 }

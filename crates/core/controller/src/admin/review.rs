@@ -65,13 +65,17 @@ pub(crate) fn are_local_files_outdated(cluster: &Cluster) -> bool {
     cluster.cluster_state().is_some_and(|state| state.versions.replaced_digests.contains(&cluster.digest().1))
 }
 
-/// Reviews `config`. `lacking` lists its resources that could not start on this node.
-pub(crate) fn review_config(
-    cluster: &Cluster,
-    dc: &Dc,
-    config: &Config,
-    lacking: &BTreeSet<ResourceId>,
-) -> ConfigReview {
+/// The resources of a new configuration that have failed the tests on this node.
+#[derive(Clone, Debug, Default)]
+pub struct PreflightFailures {
+    /// The resources that could not start.
+    pub unstartable: BTreeSet<ResourceId>,
+    /// The new virtual IPs that this node already has. They can be adopted only in maintenance (R-TAKE-14).
+    pub own_addresses: BTreeSet<ResourceId>,
+}
+
+/// Compares `config` with the resources that the cluster is running.
+pub(crate) fn review_config(cluster: &Cluster, dc: &Dc, config: &Config, failures: &PreflightFailures) -> ConfigReview {
     let running = cluster.config();
     let state = cluster.cluster_state().filter(|state| !state.node_order.is_empty());
     let Some(state) = state else {
@@ -99,7 +103,7 @@ pub(crate) fn review_config(
         } else {
             Vec::new()
         },
-        unstartable_resources: unstartable_resources(state, config, lacking),
+        unstartable_resources: unstartable_resources(cluster, state, config, failures),
         stranded_groups: hearth_forecast::groups_stranded_by(state, &dc.live_view(cluster), config),
         new_checks: new_checks(cluster, state, config),
         is_current,
@@ -182,10 +186,15 @@ fn undone_changes(cluster: &Cluster, state: &ClusterState, config: &Config) -> V
     lines
 }
 
-/// Returns the new or changed resources in `lacking`, which could not start on this node, if loading them would
+/// Returns the new or changed resources that could not start on this node, if loading them would
 /// interrupt a service. That is the case if `config` removes a running resource, or the new resource shares a group
 /// with a running one.
-fn unstartable_resources(state: &ClusterState, config: &Config, lacking: &BTreeSet<ResourceId>) -> Vec<ResourceId> {
+fn unstartable_resources(
+    cluster: &Cluster,
+    state: &ClusterState,
+    config: &Config,
+    failures: &PreflightFailures,
+) -> Vec<ResourceId> {
     let is_running = |spec: &ResourceSpec| state.nodes_awaiting_stop(&spec.id).next().is_some();
     let kept: BTreeSet<&ResourceId> = config.resources.resources().map(|(_, spec)| &spec.id).collect();
     let removes_running = state.model.resources().any(|(_, spec)| !kept.contains(&spec.id) && is_running(spec));
@@ -197,8 +206,15 @@ fn unstartable_resources(state: &ClusterState, config: &Config, lacking: &BTreeS
     };
     let is_new = |spec: &ResourceSpec| state.model.resource(&spec.id).is_none_or(|(_, old)| is_changed(old, spec));
     let interrupts = |group: &GroupSpec| removes_running || group.resources.iter().any(is_running);
+    let is_in_maintenance = |group: &GroupSpec| {
+        let old_ids = group.resources.iter().filter_map(|spec| Some(&state.model.resource(&spec.id)?.0.id));
+        cluster.graph().is_in_maintenance() || old_ids.chain([&group.id]).any(|id| state.maintenance_of(id).is_some())
+    };
+    let cannot_start = |group: &GroupSpec, id: &ResourceId| {
+        failures.unstartable.contains(id) || (failures.own_addresses.contains(id) && !is_in_maintenance(group))
+    };
     let resources = config.resources.resources();
-    let found = resources.filter(|(group, spec)| lacking.contains(&spec.id) && is_new(spec) && interrupts(group));
+    let found = resources.filter(|(group, spec)| cannot_start(group, &spec.id) && is_new(spec) && interrupts(group));
     found.map(|(_, spec)| spec.id.clone()).collect()
 }
 

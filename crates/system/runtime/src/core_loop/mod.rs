@@ -320,7 +320,7 @@ impl CoreLoop {
                 // If the requester has stopped waiting, the reload does not happen.
                 let _ = query
                     .reply_tx
-                    .send((refusal_reasons, self.core.controller.review_config(&query.config, &query.missing_agents)));
+                    .send((refusal_reasons, self.core.controller.review_config(&query.config, &query.failures)));
             }
             LoopMessage::Reconfigured(reload) => self.reconfigure(*reload),
             LoopMessage::Persisted(ticket, result) => {

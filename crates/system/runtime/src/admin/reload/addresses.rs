@@ -43,6 +43,17 @@ pub(super) fn find_unusable_addresses(
     unusable
 }
 
+/// Returns the new virtual IPs that this node already has. A real server has its virtual IP on loopback, which is no conflict.
+pub(super) fn find_own_addresses(old: &Config, new: &Config) -> BTreeSet<ResourceId> {
+    let added = &virtual_ips(new) - &virtual_ips(old);
+    let Some(Ok(network)) = (!added.is_empty()).then(NetworkSnapshot::read) else { return BTreeSet::new() };
+    let local =
+        network.addresses.iter().filter(|it| network.links.get(&it.index).is_some_and(|link| !link.is_loopback()));
+    let own: BTreeSet<IpAddr> = local.map(|address| address.ip).filter(|ip| added.contains(ip)).collect();
+    let specs = new.resources.resources().map(|(_, spec)| spec);
+    specs.filter(|spec| spec.address().is_some_and(|it| own.contains(&it.ip))).map(|spec| spec.id.clone()).collect()
+}
+
 fn virtual_ips(config: &Config) -> BTreeSet<IpAddr> {
     config.resources.resources().filter_map(|(_, spec)| Some(spec.address()?.ip)).collect()
 }

@@ -24,9 +24,8 @@ use hearth_config::{
     AnycastConfig, ClusterConfig, Config, Graph, NodeListChange, Sources, changed_settings, reload_refusals,
     with_devices_of,
 };
-use hearth_controller::{ConfigReview, ReloadPrecedence};
+use hearth_controller::{ConfigReview, PreflightFailures, ReloadPrecedence};
 use hearth_net::Gate;
-use hearth_types::ResourceId;
 use hearth_wire::KeyRing;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -57,8 +56,7 @@ pub(crate) struct LoadedConfig {
     pub(crate) file_check: FileCheck,
     /// The effects of loading this configuration on the cluster's resources.
     pub(crate) review: ConfigReview,
-    /// The resources that could not start on this node.
-    missing_agents: BTreeSet<ResourceId>,
+    failures: PreflightFailures,
     precedence: ReloadPrecedence,
     pub(crate) log: LogFiles,
     pub(crate) ring: KeyRing,
@@ -139,12 +137,14 @@ impl LoadedConfig {
         };
         let (ring, log, ports, gate, reset_trigger) = open_resources().map_err(DaemonError::configuration)?;
 
-        let (mut missing_agents, precedence, review) =
-            (preflight::unstartable_resources(&config, &system), job.precedence(), ConfigReview::default());
+        let unstartable = preflight::unstartable_resources(&config, &system);
+        let mut failures = PreflightFailures { unstartable, own_addresses: BTreeSet::new() };
+        let (precedence, review) = (job.precedence(), ConfigReview::default());
         if is_unchecked {
             let unready =
                 preflight::unready_resources(old, &config, &system, &Vec::from_iter(file_check.copies.keys()));
-            missing_agents.extend(unready.keys().cloned());
+            failures.unstartable.extend(unready.keys().cloned());
+            failures.own_addresses = addresses::find_own_addresses(old, &config);
             file_check.unready = unready.into_iter().map(|(id, reason)| (id.to_string(), reason)).collect();
         }
         Ok(LoadedConfig {
@@ -153,7 +153,7 @@ impl LoadedConfig {
             config,
             file_check,
             review,
-            missing_agents,
+            failures,
             precedence,
             log,
             ring,
@@ -217,16 +217,20 @@ impl LoadedConfig {
             .map_err(|error| failed(&error))?;
 
         let (reply_tx, reply_rx) = tokio::sync::oneshot::channel();
-        let (removed_keys, missing_agents) =
-            (removed_keys(&keys, &loaded.config.keys), std::mem::take(&mut loaded.missing_agents));
         to_loop.send(LoopMessage::ReloadQuery(Box::new(ReloadQuery {
             config: loaded.config.clone(),
-            removed_keys,
-            missing_agents,
+            removed_keys: removed_keys(&keys, &loaded.config.keys),
+            failures: loaded.failures.clone(),
             reply_tx,
         })));
         (loaded.file_check.objections, loaded.review) = reply_rx.await.map_err(|error| failed(&error))?;
 
+        for id in loaded.review.unstartable_resources.iter().filter(|id| loaded.failures.own_addresses.contains(*id)) {
+            loaded
+                .file_check
+                .unready
+                .insert(id.to_string(), format!("the address belongs to {}", loaded.config.cluster.local));
+        }
         let is_witness = loaded.config.resources.is_witness(&loaded.config.cluster.local);
         let missing = loaded.review.unstartable_resources.iter().map(ToString::to_string).collect();
         loaded.file_check.missing = (!is_witness).then_some(missing);
