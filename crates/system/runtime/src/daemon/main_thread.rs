@@ -96,12 +96,13 @@ impl MainThread {
         let mut network = Network::start(to_loop.clone(), agent.clone(), realtime)?;
         watch_heartbeat_interfaces(&agent.interface_cache(), &config, &to_loop)?;
         network.reconfigure(&config, &LocalEnvironment::new(&dirs.config));
-        let ops = OperationRunner::new(build_agents(&config, &dirs, &agent, &to_loop), agent.clone(), to_loop.clone())?;
+        let (readiness, worker) = ReadinessTester::new(&config, script_settings(&config, &dirs));
+        let agents = build_agents(&config, &dirs, &agent, &to_loop);
+        let ops = OperationRunner::new(agents, agent.clone(), readiness.clone(), to_loop.clone())?;
 
         let clients = ControlClients::new(commit);
         let listener = control::listen(&dirs.run.join("control"))?;
         let (requests_tx, requests) = tokio::sync::mpsc::channel(1);
-        let (readiness, worker) = ReadinessTester::new(&config, script_settings(&config, &dirs));
         let deploy = DeployService::new(
             &config,
             running,
@@ -258,9 +259,6 @@ impl MainThread {
         match output {
             Output::StartOp(request) => {
                 self.addresses.on_operation(&request);
-                if request.action.activates_resource() {
-                    self.readiness.interrupt();
-                }
                 self.ops.start(request);
             }
             Output::CancelOp(id) => self.ops.cancel(id),

@@ -3,6 +3,7 @@
 use crate::fencing::devices::FenceTracker;
 use crate::messages::LoopSender;
 use crate::resources::monitors::{InterruptedMonitor, Monitors};
+use crate::resources::readiness::ReadinessTester;
 use hearth_agents::cancel::{Cancel, CancelHandle};
 use hearth_agents::runner::Agents;
 use hearth_controller::Input;
@@ -18,6 +19,7 @@ pub(crate) struct OperationRunner {
     running: Arc<Mutex<BTreeMap<OpId, CancelHandle>>>,
     fence_tracker: FenceTracker,
     monitors: Monitors,
+    readiness: ReadinessTester,
 }
 
 impl OperationRunner {
@@ -25,6 +27,7 @@ impl OperationRunner {
     pub(crate) fn new(
         agents: Agents,
         addresses: Arc<AddressAgent>,
+        readiness: ReadinessTester,
         to_loop: LoopSender,
     ) -> std::io::Result<OperationRunner> {
         let agents = Arc::new(agents);
@@ -35,6 +38,7 @@ impl OperationRunner {
             running: Arc::default(),
             fence_tracker: FenceTracker::default(),
             monitors,
+            readiness,
         })
     }
 
@@ -52,13 +56,17 @@ impl OperationRunner {
     /// Starts an operation in the background. The result is always reported as `Input::OpFinished`. Needs the tokio
     /// runtime.
     pub(crate) fn start(&self, request: OpRequest) {
+        if request.action.activates_resource() {
+            self.readiness.retest();
+        }
         let (handle, mut cancel) = Cancel::with_handle();
         let id = request.id;
         self.running.lock().unwrap_or_else(PoisonError::into_inner).insert(id, handle);
 
         let (agents, to_loop, running) = (self.agents.clone(), self.to_loop.clone(), self.running.clone());
         let waits_for_unfencing = request.action == OpAction::Start && request.resource.address().is_none();
-        let (fence_tracker, monitors) = (self.fence_tracker.clone(), self.monitors.clone());
+        let (fence_tracker, monitors, readiness) =
+            (self.fence_tracker.clone(), self.monitors.clone(), self.readiness.clone());
 
         // A notification about other clone instances does not interrupt the resource's recurring monitor.
         let interrupted = match request.action {
@@ -80,6 +88,10 @@ impl OperationRunner {
             };
 
             running.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+            // The resource may have held a port or a device that a test has found in use.
+            if request.action == OpAction::Stop {
+                readiness.retest();
+            }
             if monitors.start_after(&request, &result.outcome) {
                 to_loop.send_input(Input::Watched { resource: request.resource.id.clone() });
             }

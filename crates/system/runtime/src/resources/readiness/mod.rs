@@ -1,6 +1,6 @@
 //! Keeps testing whether this node could start the groups that it is not running.
 //!
-//! The tests have their own thread, because a file system may hang. A start or a change of the placement cancels them.
+//! The tests have their own thread, because a file system may hang. A start, a stop or a change of the placement makes them begin again.
 
 pub(crate) mod drivers;
 mod round;
@@ -67,8 +67,8 @@ impl ReadinessTester {
             .send_if_modified(|inputs| std::mem::replace(&mut inputs.remote_groups, remote) != inputs.remote_groups);
     }
 
-    /// Cancels the tests in progress, so that a start does not wait for them.
-    pub(crate) fn interrupt(&self) {
+    /// Cancels the tests in progress, so that a start does not wait for them, and repeats them soon.
+    pub(crate) fn retest(&self) {
         self.inputs.send_modify(|_| {});
     }
 
