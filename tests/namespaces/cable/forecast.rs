@@ -55,7 +55,7 @@ fn a_standby_that_fails_its_check_and_a_group_that_is_down_raise_alerts() {
     std::fs::write(failure_flag("b"), "").unwrap();
     await_logged(&testbed, "group-down: shop is down");
     std::fs::remove_file(failure_flag("a")).unwrap();
-    await_logged(&testbed, "group-up: shop is running again, on a.");
+    await_logged(&testbed, "group-up: shop is running on a.");
 }
 
 /// Harm: the status promises a failover to a node from which the service was removed after the daemon's start; or an

@@ -160,6 +160,11 @@ impl NodeState {
         self.member == MemberState::NeverJoined && self.unclean.is_some()
     }
 
+    /// Returns true if `resource` is a virtual IP for which the node has no link.
+    pub fn lacks_link(&self, resource: &ResourceSpec) -> bool {
+        resource.address().is_some() && self.unservable_resources.contains(&resource.id)
+    }
+
     /// Returns true if both states are equal except for the number of applied reports.
     pub fn eq_ignoring_reports(&self, other: &NodeState) -> bool {
         // The pattern is exhaustive, so a new field must be compared or explicitly ignored here.

@@ -21,11 +21,11 @@ use crate::Executor;
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::local::{DirtyReason, LocalResource, ResourcePhase};
 use crate::order::OrderBlocker;
-use crate::outbox::local_member;
 
 impl Executor {
-    /// Returns true if a resource is being restarted in place, and the cluster's wire version supports reporting that.
-    fn is_restarting(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> bool {
+    /// Returns true if a resource is being restarted in place, and the cluster's wire version supports reporting that. Other nodes
+    /// need the report to stop dependents, to verify a changed definition, and to show that the resource is not running.
+    pub(crate) fn is_restarting(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> bool {
         let (id, intent) = (&resource.spec.id, evaluation.intent(&resource.spec.id));
         let is_restarting = match resource.state {
             ResourcePhase::Running | ResourcePhase::Dirty(DirtyReason::Failed) => {
@@ -60,32 +60,6 @@ impl Executor {
     fn is_observed(&self, resource: &LocalResource) -> bool {
         let group = self.cluster_state.as_ref().and_then(|state| state.model.group(&resource.group));
         self.graph.is_observed(&resource.spec, group.map_or(&[], |group| &group.resources))
-    }
-
-    /// Returns true if a local restart must be reported to the cluster. Other nodes need the report to stop dependents,
-    /// and to delay their own starts and promotions.
-    pub(crate) fn should_report_restart(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> bool {
-        // The DC verifies a changed definition by observing the start that follows the restart, so it must learn of the
-        // restart.
-        let is_verified = resource.needs_restart()
-            && self.cluster_state.as_ref().is_some_and(|state| state.supports(Capability::Verification));
-        let is_awaited = self.graph.edges(&resource.spec).is_some_and(|edges| {
-            self.is_observed(resource)
-                || (edges.is_awaited_remotely && edges.remote_dependents.is_empty())
-                || self.promoted_roles_of(resource).next().is_some()
-        });
-        ((is_verified || is_awaited) && self.is_restarting(resource, evaluation))
-            || self.restart_concerns_peers(resource, evaluation)
-    }
-
-    /// Returns true if a new daemon has found a resource of haresources stopped. After a reboot within `deadtime`, the resource
-    /// starts under its old assignment, and the other nodes would otherwise show it as running during that start.
-    pub(crate) fn should_report_reboot(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> bool {
-        let member = self.cluster_state.as_ref().and_then(|state| local_member(state, &self.local, self.incarnation));
-        resource.state == ResourcePhase::Stopped
-            && member.is_some_and(|node| !node.has_probed)
-            && self.graph.edges(&resource.spec).is_none()
-            && self.is_restarting(resource, evaluation)
     }
 
     /// Returns true if a resource is stopping, and other nodes must no longer count it as started. The planner may assign

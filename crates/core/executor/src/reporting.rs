@@ -196,9 +196,7 @@ impl Executor {
                 && !state.is_admitted(&self.local)
                 && !self.stop_everything;
             let Some(resource) = self.resources.get(id).filter(|_| !awaits_fence) else { continue };
-            let is_stale = self.should_report_restart(resource, evaluation)
-                || self.should_report_stop(state, resource)
-                || self.should_report_reboot(resource, evaluation);
+            let is_stale = self.is_restarting(resource, evaluation) || self.should_report_stop(state, resource);
             let withholds_start =
                 resource.withholds_start_report && self.index.actions.has_unstopped_dependent(id, &self.local);
             let Some(resource) = self.resources.get_mut(id) else { continue };

@@ -1,7 +1,7 @@
 //! Determines why a group has been interrupted.
 
 use crate::cluster::Cluster;
-use crate::effects::incidents::Incidents;
+use crate::effects::incidents::{Incidents, lacks_link};
 use hearth_api::{Incident, IncidentKind};
 use hearth_cib::{ClusterState, Entry, MemberState, Report, ReportKind};
 use hearth_model::graph::NodeCheck;
@@ -83,6 +83,14 @@ pub(crate) fn record_interruptions(
             let interruption = restart.or_else(|| Interruption::from_report(resource, kind));
             if let Some(interruption) = interruption.filter(|_| owner(&group.id) == Some(node)) {
                 record(incidents, cluster, &group.id, node, interruption);
+            }
+        }
+        Entry::Connectivity { node, .. } => {
+            for group in state.model.groups.iter().filter(|group| owner(&group.id) == Some(node)) {
+                if lacks_link(state, group, node) {
+                    record(incidents, cluster, &group.id, node, Interruption::Other);
+                }
+                incidents.recheck(&group.id);
             }
         }
         Entry::Admit { node, .. } => {

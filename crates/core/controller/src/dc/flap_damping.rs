@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::dc::Dc;
 use crate::dc::failure_expiry::has_expiring_failure;
 use crate::effects::alert::AlertKind;
-use hearth_cib::{Capability, ClearSubject, ClusterState, Entry, MAX_ATTRIBUTE_BYTES};
+use hearth_cib::{Capability, ClearSubject, ClusterState, Entry, MAX_ATTRIBUTE_BYTES, ResourceState};
 use hearth_scheduler::reason::Condition;
 use hearth_types::{GroupSpec, MembershipGeneration, NodeName, OpAction, PermitKind, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -117,6 +117,16 @@ impl FlapDamping {
     }
 }
 
+/// Returns true if the expiry of a failure allows a new attempt. A failed restart leaves two failures, of which only the last does,
+/// and a slow restart may still be the first attempt.
+fn allows_retry(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> bool {
+    let is_restarting = cluster.cluster_state().is_some_and(|state| {
+        state.states.get(&(resource.clone(), node.clone())) == Some(&ResourceState::Failed)
+            && state.assignment_for(resource, node).is_some()
+    });
+    !is_restarting && !has_expiring_failure(cluster, resource, node)
+}
+
 fn cleared_resources(cluster: &Cluster, subject: &ClearSubject) -> BTreeSet<ResourceId> {
     let model = cluster.cluster_state().map(|state| &state.model);
     match subject {
@@ -183,8 +193,7 @@ impl Dc {
                     self.count_loss(cx, node);
                 }
             }
-            // A failed restart leaves two failures, and the retry follows the expiry of the last.
-            Entry::FailureExpired { resource, node, .. } if !has_expiring_failure(cx.cluster, resource, node) => {
+            Entry::FailureExpired { resource, node, .. } if allows_retry(cx.cluster, resource, node) => {
                 self.flap_damping.record_failure_expiry(cx.now, resource, node)
             }
             // An operator who moves a group to a node trusts that node again.

@@ -69,8 +69,14 @@ impl Incidents {
 
 fn is_running(state: &ClusterState, group: &GroupSpec) -> bool {
     let owner = state.assignments.get(&group.id).map(|assignment| &assignment.node);
-    owner.filter(|node| state.is_admitted(node)).is_some_and(|node| {
+    owner.filter(|node| state.is_admitted(node) && !lacks_link(state, group, node)).is_some_and(|node| {
         let mut members = state.overrides.enabled_members(group).iter().rev();
         members.all(|member| state.is_started(&member.id, node) && state.assignment_for(&member.id, node).is_some())
     })
+}
+
+/// Returns true if `node` has no link for an address of `group` that should be running.
+pub(crate) fn lacks_link(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> bool {
+    let members = state.overrides.enabled_members(group);
+    state.nodes.get(node).is_some_and(|node| members.iter().any(|member| node.lacks_link(member)))
 }

@@ -79,11 +79,8 @@ fn group_state(
     let held_by_lost_node =
         !assigned && group.resources.iter().any(|member| cluster_state.blocking_lost_node(member).is_some());
 
-    // An owner without a link keeps its assignment if no other node has one, and does not report that it has withdrawn an address.
-    let lacks_link = owner.is_some_and(|node| {
-        let mut addresses = group.resources.iter().take(states.len()).filter(|member| member.address().is_some());
-        addresses.any(|address| node.unservable_resources.contains(&address.id))
-    });
+    // An owner without a link keeps its assignment if no other node has one.
+    let lacks_link = owner.is_some_and(|node| group.resources.iter().take(states.len()).any(|it| node.lacks_link(it)));
 
     if states.contains(&RunState::Blocked)
         || (owner_lost && states.contains(&RunState::Unknown))
@@ -148,7 +145,9 @@ fn resource_state(
     }
 
     let lost = cluster_state.nodes.get(&node).is_some_and(|node| node.member == MemberState::Lost);
-    let state = match reported {
+    // A node does not report that it has withdrawn an address for lack of a link.
+    let lacks_link = cluster_state.nodes.get(&node).is_some_and(|node| node.lacks_link(spec));
+    let state = match reported.filter(|state| !(lacks_link && **state == ResourceState::Started)) {
         Some(_) | None if (lost || is_silent(cluster, &node)) && active.contains(&&node) => RunState::Unknown,
         Some(ResourceState::Started) if wanted.is_some() => RunState::Started,
         Some(ResourceState::Stale) if wanted.is_some() => RunState::Starting,

@@ -222,7 +222,8 @@ impl ReportContext<'_> {
         }
 
         for (name, peer) in self.cluster.members().peers().filter(|(_, peer)| peer.is_alive()) {
-            let Some(heartbeat) = &peer.last_heartbeat else { continue };
+            let heartbeat = peer.last_heartbeat.as_ref().filter(|it| it.status != hearth_wire::NodeStatus::Leaving);
+            let Some(heartbeat) = heartbeat else { continue };
             if !self.cluster.has_same_settings(heartbeat) {
                 let is_new = self.cluster.cluster_state().is_some_and(|state| state.node_order.is_empty());
                 let consequence = if is_new { ", so this new cluster will not start anything" } else { "" };

@@ -20,10 +20,13 @@ fn describe_group_outage(group: &GroupView, status: &Status) -> String {
         return format!("{} is stuck on {node} ({id} could not be stopped)", group.label());
     }
     let is_unknown = !down.is_empty() && down.iter().all(|member| member.state == RunState::Unknown);
+    // Without any of its addresses, a group serves nobody.
+    let has_address = |members: &[&ResourceView]| members.iter().any(|member| member.address.is_some());
+    let is_serving = !up.is_empty() && (has_address(&up) || !has_address(&down));
     let down: Vec<&str> = down.iter().map(|member| member.id.as_str()).collect();
 
     let (label, location) = (group.label(), group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default());
-    match (&group.state, clause_about(&down, "down").filter(|_| !up.is_empty())) {
+    match (&group.state, clause_about(&down, "down").filter(|_| is_serving)) {
         (RunState::Starting, Some(_)) => format!("{label} is starting{location} ({} is not running yet)", down[0]),
         (state @ (RunState::Starting | RunState::Stopping), _) => format!("{label} is {state}{location}"),
         (_, Some(missing)) => format!("{label} is only partly running{location} ({missing})"),

@@ -51,6 +51,31 @@ fn a_failed_restart_completes_the_cause() {
 }
 
 #[test]
+fn a_lost_link_remains_the_cause_while_no_other_node_can_take_over() {
+    let mut cluster = serving_pair();
+    for node in [B, A] {
+        cluster.act(&Act::Pull { node, link: 0 });
+        cluster.run(ms(2000));
+    }
+    assert_ne!(cluster.status(B).resources[0].state, "started");
+    cluster.act(&Act::ResourceDies { node: A, resource: "web".into() });
+    cluster.wait_for(ms(20_000), "b sees the failure", |cluster| !cluster.status(B).failures.is_empty());
+    cluster.act(&Act::Plug { node: B, link: 0 });
+    assert_incident(&mut cluster, Fault, "a lost a network link");
+}
+
+#[test]
+fn a_peer_does_not_show_a_member_as_started_during_its_restart() {
+    let groups = vec![group(&["a"], vec![address(IP), script("db"), script("web")])];
+    let mut cluster = TestCluster::with_layout(2, groups, |_| {}).start_serving();
+    cluster.set_agent_fault(A, "db", Some(AgentFault::HangStart));
+    cluster.act(&Act::ResourceDies { node: A, resource: "db".into() });
+    cluster.wait_for(ms(20_000), "web has stopped", |cluster| !cluster.is_running(A, "web"));
+    cluster.run(ms(200));
+    assert_eq!(cluster.status(B).resources[2].state, "starting", "{}", cluster.report());
+}
+
+#[test]
 fn a_move_that_a_failed_stop_has_delayed_is_no_failover() {
     let mut cluster = serving_pair();
     cluster.set_agent_fault(A, "web", Some(AgentFault::FailStop));

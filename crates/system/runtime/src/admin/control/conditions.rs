@@ -140,7 +140,7 @@ fn group_finding(status: &Status, group: &GroupView) -> ConditionFinding {
             ConditionFinding::Holds(format!("{label} {state}: {}.", group.reason.trim_end_matches('.')))
         }
         (Some(GroupHealth::Ok | GroupHealth::Unmanaged), Some(node)) => {
-            ConditionFinding::Cleared(format!("{label} is running again, on {node}."))
+            ConditionFinding::Cleared(format!("{label} is running on {node}."))
         }
         (Some(GroupHealth::Changing), Some(node))
             if status.interrupted_by_fault.contains(&group.id) && lacks_only_checks(status, group) =>
@@ -207,7 +207,7 @@ mod tests {
             sample_status("ok", "up", None),
         );
         let sent = alert_texts(&[(0, &down), (10, &down), (20, &down), (21, &starting), (22, &up), (40, &up)]);
-        assert_eq!(sent, ["shop is down: b is down.", "shop is running again, on a."]);
+        assert_eq!(sent, ["shop is down: b is down.", "shop is running on a."]);
         assert_eq!(alert_texts(&[(0, &down), (9, &starting), (30, &starting), (31, &up), (32, &down)]), [""; 0]);
         assert_eq!(alert_texts(&[(0, &starting), (12, &down), (13, &starting), (20, &up)]), sent);
     }
@@ -232,7 +232,7 @@ mod tests {
         let isolated = Status { quorum: false, dc: None, ..sample_status("failed", "up", None) };
         let rejoined = Status { dc: Some("b".into()), ..sample_status("ok", "up", None) };
         let sent = alert_texts(&[(0, &isolated), (10, &isolated), (20, &rejoined), (30, &rejoined)]);
-        assert_eq!(sent, ["shop may be down: b is down.", "shop is running again, on a."]);
+        assert_eq!(sent, ["shop may be down: b is down.", "shop is running on a."]);
     }
 
     #[test]
