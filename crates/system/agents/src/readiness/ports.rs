@@ -1,5 +1,6 @@
 //! Finds the listeners on a TCP port, without binding it.
 
+use crate::process::procfs;
 use crate::script::{Scripts, main_processes};
 use hearth_types::ResourceSpec;
 use std::fs::{self, File};
@@ -12,11 +13,12 @@ pub fn is_port_taken(ip: IpAddr, port: u16) -> bool {
     listeners(port).any(|(bound, _)| bound == ip || (bound.is_unspecified() && (bound.is_ipv6() || ip.is_ipv4())))
 }
 
-/// Returns true if a main process of a running resource is listening on `port`.
+/// Returns true if a process of a running resource is listening on `port`. Some servers, such as HAProxy, listen only in a worker.
 pub async fn owns_port(scripts: &Scripts, spec: &ResourceSpec, port: u16) -> bool {
     let sockets: Vec<PathBuf> = listeners(port).map(|(_, inode)| format!("socket:[{inode}]").into()).collect();
-    let processes = main_processes(scripts, spec).await.unwrap_or_default();
-    let descriptors = processes.iter().flat_map(|process| fs::read_dir(format!("/proc/{}/fd", process.pid)));
+    let leaders = main_processes(scripts, spec).await.unwrap_or_default();
+    let processes = leaders.iter().flat_map(|leader| procfs::descendants(leader.pid)).flatten();
+    let descriptors = processes.flat_map(|process| fs::read_dir(format!("/proc/{}/fd", process.pid)));
     descriptors
         .flatten()
         .flatten()

@@ -1,7 +1,7 @@
 //! Readiness tests: faults that they must find, and healthy backup nodes for which they must not fail.
 
 use crate::support::*;
-use hearth_agents::readiness::{ReadinessContext, is_port_taken};
+use hearth_agents::readiness::{ReadinessContext, is_port_taken, owns_port};
 use hearth_net::NetworkSnapshot;
 use hearth_types::ReadinessError::{Failed, NotTested};
 use hearth_types::{AddressSpec, OpAction, Readiness};
@@ -80,4 +80,26 @@ fn a_listener_takes_the_port_only_for_its_address() {
     let address = listener.local_addr().unwrap();
     assert!(is_port_taken(address.ip(), address.port()));
     assert!(!is_port_taken([127, 0, 0, 2].into(), address.port()));
+}
+
+/// Harm: a port that is taken on the backup node is not reported, because only a worker of HAProxy has the socket.
+#[tokio::test]
+async fn a_service_owns_the_port_of_its_worker() {
+    let site = TestSite::new();
+    let worker = "import socket,time; s=socket.create_server((\"127.0.0.1\",0)); print(s.getsockname()[1],flush=True); time.sleep(600)";
+    write_program(
+        &site.file("master"),
+        &format!("#!/bin/sh\npython3 -c '{worker}' >{}\nexit\n", site.file("port").display()),
+    );
+    site.write_script(
+        "proxy",
+        &format!("[ $1 != start ] || setsid {} >/dev/null 2>&1 &", site.file("master").display()),
+    );
+    let request = heartbeat_request(OpAction::Start, "proxy", &[]);
+    site.run(request.clone()).await;
+    eventually("the worker is listening", || site.read_file("port").ends_with('\n')).await;
+
+    let stranger = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    assert!(owns_port(&site.scripts, &request.resource, site.read_file("port").trim().parse().unwrap()).await);
+    assert!(!owns_port(&site.scripts, &request.resource, stranger.local_addr().unwrap().port()).await);
 }
