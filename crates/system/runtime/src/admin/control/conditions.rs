@@ -34,8 +34,6 @@ enum ConditionFinding {
     Cleared(String),
     /// A group is stopping or starting. That is not reported, but the time counts if the start fails.
     Pending,
-    /// The status is inconclusive.
-    Unknown,
 }
 
 impl ConditionTracker {
@@ -69,12 +67,11 @@ impl ConditionTracker {
                 {
                     send(false, text)
                 }
-                (ConditionFinding::Unknown, Some(previous)) if previous.is_confirmed => {
-                    self.0.insert(condition, previous);
-                }
-                _ => {}
+                (ConditionFinding::Cleared(_), _) => {}
             }
         }
+        // A condition on which the status is inconclusive has not ended, such as a dead path to a node that is now offline.
+        self.0.extend(before.into_iter().filter(|(_, observed)| observed.is_confirmed));
         alerts
     }
 }
@@ -90,10 +87,12 @@ fn is_reporting_node(status: &Status) -> bool {
     dc.or(reachable.map(|node| &node.name).min()) == Some(&status.local)
 }
 
+/// Returns the conditions on which the status is conclusive.
 fn evaluate_conditions(status: &Status) -> Vec<(Condition, ConditionFinding)> {
-    let of_group = |group: &GroupView| (Condition::GroupDown(group.id.as_str().into()), group_finding(status, group));
-    let mut all: Vec<_> = status.groups.iter().map(of_group).collect();
-    all.push((Condition::AtRisk, risk_finding(status)));
+    let of_group =
+        |group: &GroupView| Some((Condition::GroupDown(group.id.as_str().into()), group_finding(status, group)?));
+    let mut all: Vec<_> = status.groups.iter().filter_map(of_group).collect();
+    all.extend(risk_finding(status).map(|finding| (Condition::AtRisk, finding)));
 
     let mut links: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in status.nodes.iter().filter(|node| !node.local && node.online) {
@@ -105,6 +104,10 @@ fn evaluate_conditions(status: &Status) -> Vec<(Condition, ConditionFinding)> {
         // Several `ucast` lines can use one interface.
         silent.dedup();
         let finding = match silent.is_empty() {
+            true if status.nodes.iter().any(|node| !node.online) => ConditionFinding::Cleared(format!(
+                "The heartbeat path {link} works between {} and the nodes that are online.",
+                status.local
+            )),
             true => ConditionFinding::Cleared(format!("The heartbeat path {link} works again on {}.", status.local)),
             false => ConditionFinding::Holds(format!(
                 "{} is receiving no heartbeats from {} over {link}. Check the cable.",
@@ -124,13 +127,13 @@ fn lacks_only_checks(status: &Status, group: &GroupView) -> bool {
     !checks.is_empty() && services.iter().all(|member| member.state == RunState::Started)
 }
 
-fn group_finding(status: &Status, group: &GroupView) -> ConditionFinding {
+fn group_finding(status: &Status, group: &GroupView) -> Option<ConditionFinding> {
     let label = group.label();
     // Maintenance keeps a new group from starting, but does not explain why a running one went down.
     let has_run = || status.availability.iter().any(|history| history.group == group.id);
-    match (group.health, &group.node) {
+    Some(match (group.health, &group.node) {
         // This node left while the group was running elsewhere. It may have been removed from the cluster since.
-        (_, Some(_)) if status.internal.has_left => ConditionFinding::Unknown,
+        (_, Some(_)) if status.internal.has_left => return None,
         (Some(GroupHealth::Failed), _) if status.maintenance.is_empty() || has_run() => {
             let state = match status.quorum {
                 false => "may be down",
@@ -151,22 +154,22 @@ fn group_finding(status: &Status, group: &GroupView) -> ConditionFinding {
         }
         (Some(GroupHealth::Changing), _) => ConditionFinding::Pending,
         (Some(GroupHealth::Disabled), _) => ConditionFinding::Cleared(format!("{label} is now stopped on purpose.")),
-        _ => ConditionFinding::Unknown,
-    }
+        _ => return None,
+    })
 }
 
-/// Evaluates whether a failover is at risk. The result is unknown if a node is offline or in standby, or during
+/// Evaluates whether a failover is at risk. Returns `None` if a node is offline or in standby, or during
 /// maintenance. An offline node has its own alert, and the operator already knows about standby and maintenance.
-fn risk_finding(status: &Status) -> ConditionFinding {
+fn risk_finding(status: &Status) -> Option<ConditionFinding> {
     let is_complete = status.nodes.iter().all(|node| node.online && !node.standby) && status.maintenance.is_empty();
     if !status.quorum || !is_complete || status.groups.iter().any(GroupView::is_down) {
-        return ConditionFinding::Unknown;
+        return None;
     }
     let mut managed = status.groups.iter().filter(|group| group.health == Some(GroupHealth::Ok));
-    match managed.find_map(|group| Some((group, group.unsurvivable_loss().filter(|loss| !loss.is_configured)?))) {
+    Some(match managed.find_map(|group| Some((group, group.unsurvivable_loss().filter(|loss| !loss.is_configured)?))) {
         Some((group, loss)) => ConditionFinding::Holds(loss.describe_for_group(group.label())),
         None => ConditionFinding::Cleared("The fault that would have prevented a failover has ended.".to_owned()),
-    }
+    })
 }
 
 #[cfg(test)]
@@ -258,6 +261,17 @@ mod tests {
             outages,
         });
         assert_eq!(alert_texts(&[(0, &down), (10, &down)]), ["shop is down: b is down."]);
+    }
+
+    #[test]
+    fn the_repair_of_a_path_is_reported_although_the_peer_was_offline_in_between() {
+        let (dead, repaired) = (sample_status("ok", "dead", None), sample_status("ok", "up", None));
+        let mut offline = dead.clone();
+        offline.nodes[1].online = false;
+        let sent = alert_texts(&[(0, &dead), (10, &dead), (20, &offline), (30, &dead), (40, &dead), (50, &repaired)]);
+        assert_eq!(sent[1..], ["The heartbeat path eth1 works again on a."]);
+        let sent_at_once = alert_texts(&[(0, &dead), (10, &dead), (20, &offline), (30, &repaired)]);
+        assert_eq!(sent_at_once, sent);
     }
 
     #[test]
