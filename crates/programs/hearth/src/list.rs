@@ -23,7 +23,7 @@ struct GroupRow<'a> {
     group: &'a GroupView,
     state: &'a str,
     /// The time at which the group last started or stopped running, in milliseconds since 1970; `None` if it has never
-    /// run.
+    /// run, or if this node has not recorded the change.
     since_ms: Option<u64>,
 }
 
@@ -74,10 +74,16 @@ fn group_rows(status: &Status) -> Vec<GroupRow<'_>> {
             (state, _) => state.as_str(),
         };
 
-        let last_change_ms = |availability: &&AvailabilityView| {
-            availability.outages.first().map_or(availability.since_ms, |last| last.from_ms + last.took_ms.unwrap_or(0))
+        let last_change_ms = |availability: &&AvailabilityView| match (
+            availability.outages.first().map(|last| (last.from_ms, last.took_ms)),
+            group.state == RunState::Started,
+        ) {
+            (None, true) => Some(availability.since_ms),
+            (Some((from_ms, Some(took_ms))), true) => Some(from_ms + took_ms),
+            (Some((from_ms, None)), false) => Some(from_ms),
+            _ => None,
         };
-        GroupRow { group, state, since_ms: availability.get(&*group.id).map(last_change_ms) }
+        GroupRow { group, state, since_ms: availability.get(&*group.id).and_then(last_change_ms) }
     });
     rows.collect()
 }

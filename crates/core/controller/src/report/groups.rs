@@ -111,6 +111,22 @@ fn resource_state(
     cluster_state: &ClusterState,
     spec: &ResourceSpec,
 ) -> (RunState, Option<NodeName>) {
+    let (state, name) = observed_state(resources, cluster, cluster_state, spec);
+    let waits_for_link = || {
+        let node = cluster_state.nodes.get(name.as_ref()?).filter(|node| !node.unservable_resources.is_empty())?;
+        let (group, position) = cluster_state.model.resource_position(&spec.id)?;
+        Some(cluster_state.model.groups[group].resources[..=position].iter().any(|member| node.lacks_link(member)))
+    };
+    (if state == RunState::Starting && waits_for_link() == Some(true) { RunState::Stopped } else { state }, name)
+}
+
+/// Returns the state of a resource according to the executor or its node's reports. A pending start counts as starting.
+fn observed_state(
+    resources: &Resources,
+    cluster: &Cluster,
+    cluster_state: &ClusterState,
+    spec: &ResourceSpec,
+) -> (RunState, Option<NodeName>) {
     let group = cluster_state.model.resource(&spec.id).map(|(group, _)| &group.id);
     let assigned =
         group.and_then(|group| cluster_state.assignments.get(group)).map(|assignment| assignment.node.clone());

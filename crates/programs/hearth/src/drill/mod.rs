@@ -394,8 +394,8 @@ fn describe_plan(
     let kill = if options.kill { format!(" Then hearthd will be killed on {}.", status.local) } else { String::new() };
     let (cable, fence) = (cable.unwrap_or_default(), fence.unwrap_or_default());
     format!(
-        "{} will be moved away from {node} and back. Its clients will be interrupted twice, and open sessions will \
-         break.{cable}{kill}{fence}",
+        "{} will be moved away from {node} and back. Each move will interrupt its clients, and break open \
+         sessions.{cable}{kill}{fence}",
         sanitize(group.label())
     )
 }
