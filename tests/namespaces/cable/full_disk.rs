@@ -88,6 +88,22 @@ fn r_ledger_3_full_state_disks_prevent_no_move_restart_or_failover() {
     }
 }
 
+/// Harm: after its next restart, a node has forgotten the outages from the time when its disk was full.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_availability_history_is_saved_once_the_disk_has_room_again() {
+    let testbed = new_pair(MOUNT_TMPFS.replace("1m", "8m").as_str()).start_all();
+    run_shell(&testbed, "b", "cat /dev/zero >/mnt/state/fill || true");
+    testbed.run_command("a", &["standby"]);
+    testbed.wait_until_settled("b");
+    let is_saved =
+        || testbed.cluster.lab.host("b").unwrap().run(&["grep", "planned move", "/mnt/state/served"]).is_ok();
+    assert!(!is_saved());
+
+    run_shell(&testbed, "b", "rm /mnt/state/fill");
+    testbed.wait_for_status("b", "the history is saved", |_| is_saved());
+}
+
 /// Harm: a backup shares the blocks of the state, so that the reserve is gone when the disk fills up later.
 #[test]
 #[ignore = "needs root: ./run test"]

@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::time::Duration;
+use tokio::time::Instant;
 
 const FILE_NAME: &str = "served";
 /// The interval at which the file is saved without a change, to record that the groups are still being observed.
@@ -31,8 +32,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(50);
 /// The minimum time between two evaluations for each group, because the cost of a status grows with their number.
 const UPDATE_INTERVAL_PER_GROUP: Duration = Duration::from_millis(1);
-/// The interval between two evaluations while an alert is pending or a group is unreachable. Polling is needed, because
-/// only the group's owner gets an event when that condition ends.
+/// The interval between two evaluations while an alert is pending, the history cannot be saved, or a group is unreachable.
+/// Only the group's owner gets an event when that last condition ends.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl ControlClients {
@@ -94,10 +95,13 @@ impl ControlClients {
         *self.availability.lock().unwrap_or_else(PoisonError::into_inner) = Availability::open(&state_dir);
         self.state_disk.directories.get_or_init(|| [state_dir.clone(), run_dir]);
         let (mut is_polling, mut conditions) = (false, ConditionTracker::default());
+        let mut save_at = Instant::now() + SAVE_INTERVAL;
         loop {
-            let limit = if is_polling { POLL_INTERVAL } else { SAVE_INTERVAL };
-            let is_due = tokio::time::timeout(limit, self.state_changed.notified()).await.is_err() && !is_polling;
+            let wake_at = if is_polling { Instant::now() + POLL_INTERVAL } else { save_at };
+            let _ = tokio::time::timeout_at(wake_at, self.state_changed.notified()).await;
+            let is_due = Instant::now() >= save_at;
             if is_due {
+                save_at = Instant::now() + SAVE_INTERVAL;
                 self.state_disk.measure_free_space().await;
             }
 
@@ -125,11 +129,13 @@ impl ControlClients {
                     to_loop.send_input(Input::Request { token: 0, request, by: "hearthd".into() });
                 }
                 if let Some(text) = text {
-                    // Write outside the lock, so that status requests do not wait for the disk. A failed write loses
-                    // only statistics.
+                    // Write outside the lock, so that status requests do not wait for the disk.
                     let state_dir = state_dir.clone();
                     let write = move || save_history(&state_dir, &text, crate::secrets::has_secrets_in_names());
-                    let _ = tokio::task::spawn_blocking(write).await;
+                    if !matches!(tokio::task::spawn_blocking(write).await, Ok(Ok(()))) {
+                        self.availability.lock().unwrap_or_else(PoisonError::into_inner).is_unsaved = true;
+                        is_polling = true;
+                    }
                 }
             }
 
