@@ -106,6 +106,8 @@ pub(crate) enum Command {
     /// List the groups with their node, state and backup nodes in a compact table
     List(crate::list::ListOptions),
     /// Exit with 0 if a group is running on this node, and with 1 if it is not; for cron jobs
+    ///
+    /// A group in maintenance is not monitored, so its last known state counts.
     Owns(crate::status::OwnsOptions),
     /// Show a live full-screen view of the cluster, with keys for common commands
     Monitor,

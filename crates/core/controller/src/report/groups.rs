@@ -312,7 +312,12 @@ impl ReportContext<'_> {
                     planner_stop_reason(placement).filter(|_| cluster_state.group_limits.contains_key(&group.id));
                 let limited =
                     limited.map(|block| format!(" Part of it is stopped: {}.", block.text)).unwrap_or_default();
-                format!("{label} is running on {}: {reason}.{limited}", assignment.node)
+                match cluster_state.maintenance_of(&group.id) {
+                    Some(_) => {
+                        format!("{label} was running on {} when last checked: {reason}.{limited}", assignment.node)
+                    }
+                    None => format!("{label} is running on {}: {reason}.{limited}", assignment.node),
+                }
             }
             (None, Some(assignment), _) => {
                 let cause = waiting_for.unwrap_or_else(stop_reason);
