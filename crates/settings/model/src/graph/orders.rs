@@ -232,7 +232,14 @@ impl<'a> OrderCompiler<'a> {
         let may_outlive_predecessor = strength == EdgeStrength::Mandatory && action == Action::Start && !propagates;
         let is_inherited = action == then.action && strength != EdgeStrength::Optional && !may_outlive_predecessor;
         let waiting = if is_inherited { vec![self.member_of(then, false)] } else { self.vertices(then) };
-        self.waits.extend(waiting.into_iter().map(|vertex| (vertex, then.action, edge.clone())));
+        // The cluster state lacks a disabled member, so an edge to it delays nothing once it has stopped.
+        let enabled =
+            self.vertex((first.unit, first.promoted), first.member.map_or(last_enabled, |it| it.min(last_enabled)));
+        let fallback =
+            (may_outlive_predecessor && enabled != edge.other).then(|| Edge { other: enabled, ..edge.clone() });
+        for edge in [Some(edge), fallback].into_iter().flatten() {
+            self.waits.extend(waiting.iter().map(|vertex| (vertex.clone(), then.action, edge.clone())));
+        }
     }
 
     /// Adds edges so that neither resource starts on a node before the other one has stopped there.

@@ -173,6 +173,7 @@ const AS_DRAWN: &[(u64, &str)] = &[
     (4_300_016_823, "a stop does not wait for the start of a group's first member on another node"),
     (4_300_019_370, "a demotion overlaps a reload"),
     (4_300_019_611, "adopting two primaries moves one of them"),
+    (3_667_681_936, "after a blackout, a dependent does not wait for a group whose last member is disabled"),
 ];
 
 const WITH_LOST_SCORES: &[(u64, &str)] = &[
