@@ -244,7 +244,11 @@ impl ScriptOperation<'_> {
         }
         match &self.service {
             _ if !self.processes.service_processes().await?.is_empty() => Ok(true),
-            Some(service) => Ok(service.snapshot().await?.all().any(UnitState::is_running_service)),
+            // A unit can fail right after its start only if it had a process.
+            Some(service) => service
+                .snapshot()
+                .await
+                .map(|snapshot| snapshot.unit.state == "failed" || snapshot.all().any(UnitState::is_running_service)),
             None => Ok(false),
         }
     }

@@ -82,7 +82,18 @@ pub(super) async fn run(
     match (request.action, &outcome) {
         // The state of a unit with processes needs no record.
         (OpAction::Start | OpAction::Probe, OpOutcome::Ok) => {
-            let is_started = service.snapshot().await.is_ok_and(|snapshot| {
+            let snapshot = service.snapshot().await.ok();
+            // systemd reports a successful start as soon as it has forked. A process that has exited since then must not pass for a
+            // service without processes, whose failure would block the failover.
+            if let Some(unit) = snapshot.as_ref().map(|it| &it.unit).filter(|unit| unit.state == "failed") {
+                return Ok(match request.action {
+                    OpAction::Start => {
+                        OpOutcome::Failed { code: None, message: format!("{} {}", unit.name, unit.describe_exit()) }
+                    }
+                    _ => outcome,
+                });
+            }
+            let is_started = snapshot.is_some_and(|snapshot| {
                 snapshot.unit.name.ends_with(".service") && !snapshot.all().any(UnitState::is_running_service)
             });
             ServiceRecord { is_started, ..ServiceRecord::default() }.store(scripts, id);

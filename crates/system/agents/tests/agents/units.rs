@@ -18,7 +18,8 @@ show) shift 2; echo "$*" >>"$SITE/asked"; first=; for unit; do
         [ -z "$first" ] || echo; first=no
         [ ! -L "$SITE/$unit" ] || unit=$(readlink "$SITE/$unit")
         echo "Id=$unit"; cat "$SITE/$unit" 2>/dev/null || printf 'LoadState=not-found\nActiveState=inactive\n'
-      done ;;
+      done
+      [ ! -e "$SITE/crashes" ] || ! grep -q =active "$SITE/$1" || becomes failed "$1" ;;
 start) [ "$3" != hearth-shutdown.service ] || exec touch "$SITE/guarded"
       [ ! -e "$SITE/slow" ] || sleep 2.5
       echo "$*" >>"$SITE/calls"; [ ! -e "$SITE/broken" ] || { echo "Job for $2 failed." >&2; exit 1; }; becomes active "$2" ;;
@@ -310,4 +311,15 @@ async fn slow_response_of_systemd_is_not_a_unit_failure() {
     let site = site_with_units(&[("web.service", "ActiveState=active")]);
     fs::write(site.file("busy"), "").expect("a file");
     assert_eq!(site.run(unit_request(OpAction::Monitor, "systemd:web")).await, OpOutcome::Ok);
+}
+
+/// Harm: a service exits right after its start, counts as one whose stop command has failed, and its group cannot fail over.
+#[tokio::test]
+async fn unit_that_exits_right_after_its_start_can_be_stopped() {
+    let exit = "ActiveState=inactive\nActiveEnterTimestampMonotonic=1\nExecMainCode=1\nExecMainStatus=1";
+    let site = site_with_units(&[("web.service", exit)]);
+    ["crashes", "stubborn"].into_iter().for_each(|name| fs::write(site.file(name), "").expect("a file"));
+    let error = failure_message(site.run(unit_request(OpAction::Start, "systemd:web")).await);
+    assert!(error.contains("its main process exited with 1"), "{error}");
+    assert_eq!(site.run(unit_request(OpAction::Stop, "systemd:web")).await, OpOutcome::Ok);
 }
