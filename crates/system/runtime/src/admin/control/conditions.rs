@@ -138,6 +138,7 @@ fn group_finding(status: &Status, group: &GroupView) -> Option<ConditionFinding>
             let state = match status.quorum {
                 false => "may be down",
                 true if lacks_only_checks(status, group) => "is failing its check",
+                true if status.group_members(group).any(|member| member.state == RunState::Blocked) => "is stuck",
                 true => "is down",
             };
             ConditionFinding::Holds(format!("{label} {state}: {}.", group.reason.trim_end_matches('.')))

@@ -92,8 +92,8 @@ impl ReloadJob {
             let reason = check.unready.get(resource.as_str()).map(|reason| format!("because {reason}"));
             let reason = reason.as_deref().unwrap_or("which lacks its agent, program or interface");
             format!(
-                "{resource} cannot start on this node, {reason}, and a running resource would be \
-                 stopped for it; correct the name, or use `hearth reload --force` if other nodes have it"
+                "{resource} cannot start on this node, {reason}, so this change would harm a running \
+                 service; correct the name, or use `hearth reload --force` if other nodes have it"
             )
         }));
 

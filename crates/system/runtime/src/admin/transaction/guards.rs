@@ -56,7 +56,7 @@ pub(super) fn reject_risky_change(checks: &[(String, FileCheck)], is_rollback: b
             Some(reason) => format!("no online node can start {resource} ({reason})"),
             None => format!("no online node has the agent, program or interface of {resource}"),
         };
-        let text = format!("{problem}, so this change would stop a running resource");
+        let text = format!("{problem}, so this change would harm a running service");
         return refusal(text, "correct the mistake or install what is missing".to_owned());
     }
 
