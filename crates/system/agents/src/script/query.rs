@@ -244,11 +244,12 @@ impl ScriptOperation<'_> {
         }
         match &self.service {
             _ if !self.processes.service_processes().await?.is_empty() => Ok(true),
-            // A unit can fail right after its start only if it had a process.
-            Some(service) => service
-                .snapshot()
-                .await
-                .map(|snapshot| snapshot.unit.state == "failed" || snapshot.all().any(UnitState::is_running_service)),
+            Some(service) => {
+                let snapshot = service.snapshot().await?;
+                // Right after a start, a failed unit has lost its process. At a probe, its stop command may have failed instead.
+                let has_crashed = self.request.action == OpAction::Start && snapshot.unit.state == "failed";
+                Ok(has_crashed || snapshot.all().any(UnitState::is_running_service))
+            }
             None => Ok(false),
         }
     }
