@@ -394,7 +394,7 @@ fn describe_plan(
     let kill = if options.kill { format!(" Then hearthd will be killed on {}.", status.local) } else { String::new() };
     let (cable, fence) = (cable.unwrap_or_default(), fence.unwrap_or_default());
     format!(
-        "{} will be moved away from {node} and back. Each move will interrupt its clients, and break open \
+        "{} will be moved away from {node} and back. Each move will interrupt its clients and end their \
          sessions.{cable}{kill}{fence}",
         sanitize(group.label())
     )
