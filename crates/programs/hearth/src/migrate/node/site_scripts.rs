@@ -120,7 +120,9 @@ fn read_script(path: &Path) -> Option<String> {
 }
 
 fn classify_line(line: &str, patterns: &LabelPatterns) -> Option<HeartbeatUse> {
-    if line.trim_start().starts_with('#') {
+    // INI files begin a comment with `;`, whereas `;;` ends a branch of a shell's `case`.
+    let line = line.trim_start();
+    if ["#", ";", "//"].iter().any(|marker| line.starts_with(marker)) && !line.starts_with(";;") {
         return None;
     }
 
@@ -159,6 +161,9 @@ mod tests {
             ("ifconfig eth0:9", None),
             ("ifconfig veth0:0; grep eth0: /proc/net/dev", None),
             ("  # ifconfig eth0:0", None),
+            ("; hb_delnode = /usr/share/heartbeat/hb_delnode", None),
+            ("// listen on eth0:0", None),
+            (";; stop) killall -9 heartbeat", Some(HeartbeatUse::Internals)),
             ("killall -9 heartbeat", Some(HeartbeatUse::Internals)),
             ("/usr/share/heartbeat/ResourceManager givegroup x", Some(HeartbeatUse::Internals)),
             ("killall heartbeat; /usr/share/heartbeat/hb_standby; service heartbeat stop", None),
