@@ -42,7 +42,8 @@ ExecStop=/bin/sh -c 'systemctl list-jobs hearthd.service | grep -qw stop || exit
     [ "$$pid" -gt 0 ] && kill "$$pid" || exit 0; \
     while kill -0 "$$pid" 2>/dev/null; do sleep 0.1; done'
 "#;
-const DROP_IN_FILE: &str = "50-hearth.conf";
+/// The name of the drop-in. It sorts after the `override.conf` of `systemctl edit`, because the last setting applies.
+const DROP_IN_FILE: &str = "zz-hearth.conf";
 /// Time that systemd has to reload its units.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(30);
 

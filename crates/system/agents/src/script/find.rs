@@ -141,7 +141,9 @@ fn find_plain_script(scripts: &Scripts, class: AgentClass, agent: &str) -> Resul
         return ocf_agent;
     }
     match unusable {
-        Some(path) => bail!("{} is not an executable file; run chmod +x on it", path.display()),
+        Some(path) => {
+            bail!("{} is not an executable file; run chmod +x on it, or reinstall its package", path.display())
+        }
         None => bail!("there is no script {agent} in {}", format_search_path(scripts, class)),
     }
 }

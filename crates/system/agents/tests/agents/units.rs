@@ -67,7 +67,7 @@ async fn unit_is_controlled_by_the_cluster_and_not_restarted_by_systemd() {
     }
 
     assert_eq!(site.read_file("calls"), "start web.service\nstop web.service\n");
-    let drop_in = site.read_file("bin/web.service.d/50-hearth.conf");
+    let drop_in = site.read_file("bin/web.service.d/zz-hearth.conf");
     assert!(drop_in.contains("\nRestart=no\n") && drop_in.contains("\nBefore=hearth-shutdown.service\n"), "{drop_in}");
     assert!(
         site.file("guarded").exists() && !drop_in.contains("hearthd.service"),

@@ -85,7 +85,7 @@ async fn alias_is_resolved_to_its_unit() {
 
         assert_eq!(site.run(unit_request(OpAction::Start, name)).await, OpOutcome::Ok);
         assert!(site.read_file("store.socket").contains("=active"), "{name}");
-        assert!(site.file("bin/store.service.d/50-hearth.conf").exists(), "{name}");
+        assert!(site.file("bin/store.service.d/zz-hearth.conf").exists(), "{name}");
         assert!(site.dir.path().join("hearth/released/store.service").exists(), "{name}");
 
         fs::write(site.file("stubborn"), "").expect("a file");

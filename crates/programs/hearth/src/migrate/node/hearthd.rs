@@ -165,9 +165,12 @@ fn clean_up_state() -> anyhow::Result<()> {
 
     files::ignore_missing(Path::new(RUN_DIR), std::fs::remove_dir_all(RUN_DIR))?;
     let units = std::fs::read_dir("/run/systemd/system").into_iter().flatten().filter_map(Result::ok);
-    units
-        .filter(|entry| entry.path().is_dir())
-        .try_for_each(|entry| files::remove_if_exists(&entry.path().join("50-hearth.conf")))?;
+    for directory in units.map(|entry| entry.path()).filter(|path| path.is_dir()) {
+        // Release 0.3.0 has written the second name.
+        for name in ["zz-hearth.conf", "50-hearth.conf"] {
+            files::remove_if_exists(&directory.join(name))?;
+        }
+    }
 
     let _ = system::run_program(&["systemctl", "reset-failed", HEARTHD_UNIT]);
     files::wait_for_all_nodes(false)
