@@ -50,6 +50,23 @@ fn a_node_that_was_cut_off_reports_the_failover() {
     testbed.wait_for_status("a", "reports the same failover", |status| status.last_failover == expected.last_failover);
 }
 
+/// Harm: an operator restarts the owner's network during maintenance, and the service stays down (R-TAKE-10).
+#[test]
+#[ignore = "needs root: ./run test"]
+fn an_owner_that_was_cut_off_in_maintenance_serves_again() {
+    let testbed = Testbed::start_with_group("");
+    testbed.wait_for_status("a", "the protocol allows a return", |status| status.protocol_version >= Some(8));
+    testbed.run_command("a", &["maintenance", "on"]);
+    testbed.cluster.lab.pull_cables("a", &Net::ALL).unwrap();
+    testbed.wait_for_status("b", "the group has lost its node", |status| {
+        status.groups.iter().all(|group| group.node.is_none())
+    });
+
+    let reconnected_at = testbed.cluster.lab.reconnect_cables("a", &Net::ALL).unwrap();
+    testbed.wait_until_served_by("a", reconnected_at);
+    testbed.wait_for_status("b", "the maintenance continues", |status| !status.maintenance.is_empty());
+}
+
 /// R-MEM-7: heartbeats continue on the other network, so the address makes a planned move after carrier_grace (50 ms).
 #[test]
 #[ignore = "needs root: ./run test"]

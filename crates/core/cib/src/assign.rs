@@ -89,13 +89,15 @@ impl ClusterState {
             return Err(Rejection::AssignedElsewhere { group: id.clone(), node: assignment.node.clone() });
         }
         self.check_no_second_owner(&group, node)?;
-        if !self.assignments.contains_key(id) && self.maintenance_of(id).is_some() && !self.is_adoption(&group, node) {
+        let is_new_assignment = !self.assignments.contains_key(id);
+        let is_owner = || self.interrupted_owner(id) == Some(node) || self.is_adoption(&group, node);
+        if is_new_assignment && self.maintenance_of(id).is_some() && !is_owner() {
             return Err(Rejection::InMaintenance { group: id.clone() });
         }
+        self.maintenance.interrupted_groups.remove(id);
 
         // A fault has forced the group onto a node that the requested placement does not allow, so remove the
         // placement. Otherwise the group would move back each time a cable is reconnected.
-        let is_new_assignment = !self.assignments.contains_key(id);
         if is_new_assignment && self.placements.get(id).is_some_and(|placement| !placement.allows_node(node)) {
             self.placements.remove(id);
         }

@@ -43,6 +43,8 @@ pub enum Capability {
     UnfencedMajority,
     /// The cluster verifies and reverts changes.
     Verification,
+    /// A group in maintenance returns to its node if that node was lost and has rejoined.
+    ReturnInMaintenance,
 }
 
 impl Capability {
@@ -62,6 +64,7 @@ impl Capability {
             | Self::StopReports
             | Self::UnfencedMajority
             | Self::Verification => 7,
+            Self::ReturnInMaintenance => 8,
         }
     }
 }

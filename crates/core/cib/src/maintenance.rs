@@ -2,7 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
-use hearth_types::{GroupId, NodeName, OpAction};
+use hearth_types::{GroupId, Incarnation, NodeName, OpAction};
 use serde::{Deserialize, Serialize};
 
 use crate::{Capability, ChangeKind, ClusterState, IndexedModel, Rejection};
@@ -43,11 +43,15 @@ pub struct MaintenanceState {
     /// The groups in maintenance.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<GroupId, MaintenanceRequest>,
-    /// The groups in maintenance that had no node when the maintenance began, or have lost their node since. They are
-    /// not assigned until the maintenance ends.
+    /// The groups in maintenance that had no node when the maintenance began, or have lost their node since. Hearth
+    /// does not choose a node for them until the maintenance ends.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     #[serde(rename = "left")]
     unplaced_groups: BTreeSet<GroupId>,
+    /// The unplaced groups that were running when their node was lost, with that node and the incarnation of its daemon.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(rename = "interrupted")]
+    pub(crate) interrupted_groups: BTreeMap<GroupId, (NodeName, Incarnation)>,
 }
 
 impl MaintenanceState {
@@ -151,7 +155,7 @@ impl ClusterState {
         !self.assignments.contains_key(id) && !self.model.group(id).is_some_and(is_active)
     }
 
-    /// Records that `groups` have lost their node. Any of them that is in maintenance is not assigned again until the
+    /// Records that `groups` have lost their node. Any of them that is in maintenance does not fail over until the
     /// maintenance ends.
     pub(crate) fn mark_unplaced(&mut self, groups: BTreeSet<GroupId>) {
         let in_maintenance = groups.into_iter().filter(|group| self.maintenance.request_for_group(group).is_some());
@@ -159,9 +163,32 @@ impl ClusterState {
         self.maintenance.unplaced_groups.extend(in_maintenance);
     }
 
+    /// Records that `groups` were withdrawn from `node`, which will stop them although no operator has asked for that.
+    pub(crate) fn mark_interrupted(&mut self, groups: BTreeSet<GroupId>, node: &NodeName) {
+        let was_running = |id: &&GroupId| {
+            let members = self.model.group(id).map(|group| self.included_members(group)).unwrap_or_default();
+            self.maintenance.request_for_group(id).is_some()
+                && members.iter().all(|member| self.is_started(&member.id, node))
+        };
+        if let Some(owner) = self.nodes.get(node).filter(|_| self.supports(Capability::ReturnInMaintenance)) {
+            let entry = |id: &GroupId| (id.clone(), (node.clone(), owner.incarnation));
+            let mut interrupted = groups.iter().filter(was_running).map(entry).collect();
+            self.maintenance.interrupted_groups.append(&mut interrupted);
+        }
+        self.mark_unplaced(groups);
+    }
+
+    /// Returns the node that may start a group again despite its maintenance, because Hearth itself has stopped the group
+    /// there (R-TAKE-10). After a reboot or a restart of the daemon, it is unknown who stopped the group.
+    pub fn interrupted_owner(&self, group: &GroupId) -> Option<&NodeName> {
+        let (name, incarnation) = self.maintenance.interrupted_groups.get(group)?;
+        (self.nodes.get(name)?.incarnation == *incarnation).then_some(name)
+    }
+
     fn prune_unplaced(&mut self) {
-        let MaintenanceState { whole_cluster, groups, unplaced_groups: unplaced, .. } = &mut self.maintenance;
-        unplaced.retain(|group| whole_cluster.is_some() || groups.contains_key(group));
+        let MaintenanceState { whole_cluster, groups, unplaced_groups, interrupted_groups, .. } = &mut self.maintenance;
+        unplaced_groups.retain(|group| whole_cluster.is_some() || groups.contains_key(group));
+        interrupted_groups.retain(|group, _| unplaced_groups.contains(group));
     }
 
     /// Carries the maintenance over to a new model.
@@ -196,6 +223,8 @@ impl ClusterState {
         let (nodes, model) = (&self.nodes, &self.model);
         self.maintenance.nodes.retain(|node, _| nodes.contains_key(node));
         self.maintenance.unplaced_groups.retain(|group| model.group(group).is_some());
+        // The return of an edited group could start resources that have never run.
+        self.maintenance.interrupted_groups.retain(|group, _| model.group(group) == before.group(group));
 
         let unplaced = self.model.groups.iter().map(|group| &group.id).filter(|id| self.is_unplaced(id));
         let unplaced = unplaced.cloned().collect();

@@ -395,7 +395,7 @@ impl ClusterState {
         let unassigned = self.assignments.iter().filter(|(_, assignment)| &assignment.node == name);
         let unassigned = unassigned.map(|(group, _)| group.clone()).collect();
         self.assignments.retain(|_, assignment| &assignment.node != name);
-        self.mark_unplaced(unassigned);
+        self.mark_interrupted(unassigned, name);
         self.abort_migrations_of(name);
     }
 

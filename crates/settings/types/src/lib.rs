@@ -60,4 +60,4 @@ pub const OLDEST_WIRE_VERSION: u8 = 1;
 /// The newest wire version of the first release. Every peer is able to read it.
 pub const RELEASED_WIRE_VERSION: u8 = 4;
 /// The newest wire version that this code reads and writes. `docs/how-to/upgrade.md` lists what each version added.
-pub const NEWEST_WIRE_VERSION: u8 = 7;
+pub const NEWEST_WIRE_VERSION: u8 = 8;

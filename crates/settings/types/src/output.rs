@@ -129,6 +129,14 @@ pub fn summarize_failure(message: &str) -> String {
     }
 }
 
+/// Shortens a text to `max_chars` characters, and ends it with `...` if anything was removed.
+pub fn shorten_text(text: &str, max_chars: usize) -> String {
+    if text.chars().nth(max_chars).is_none() {
+        return text.into();
+    }
+    text.chars().take(max_chars.saturating_sub(3)).chain("...".chars()).collect()
+}
+
 /// Returns the text as one line. Terminal escape sequences are removed, and each run of line breaks, other control characters
 /// and white space becomes one space.
 pub fn to_single_line(text: &str) -> String {
@@ -165,7 +173,13 @@ pub fn to_single_line(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{extract_failure_reason, summarize_failure};
+    use super::{extract_failure_reason, shorten_text, summarize_failure};
+
+    #[test]
+    fn shortened_text_is_marked() {
+        assert_eq!(shorten_text("Größe", 5), "Größe");
+        assert_eq!(shorten_text("Größen", 5), "Gr...");
+    }
 
     #[test]
     fn reason_extraction_skips_progress_and_advice_lines() {

@@ -52,6 +52,59 @@ fn a_group_that_loses_its_node_is_not_assigned_during_maintenance() {
     cluster.apply_ok(Cluster::assign("web", "b"));
 }
 
+/// Returns a cluster in maintenance whose node `a` was lost while it was running `web` and still starting `db`.
+fn cluster_after_loss(wire_version: u8) -> Cluster {
+    let mut cluster = cluster_in_maintenance(&["web", "db"], MaintenanceSubject::All);
+    cluster.0.wire_version = wire_version;
+    cluster.apply_report("a", "web", ReportKind::Started);
+    let generation = cluster.0.nodes[&NodeName::from("a")].generation;
+    cluster.apply_ok(Entry::Lost { node: "a".into(), generation });
+    cluster.apply_ok(Entry::Resigned { node: "a".into(), generation });
+    cluster
+}
+
+/// Harm: Hearth stops a service because of a network restart, and it stays down for the rest of the maintenance.
+#[test]
+fn a_running_group_returns_only_to_the_node_that_lost_it() {
+    let mut cluster = cluster_after_loss(Capability::ReturnInMaintenance.version());
+    let stored: MaintenanceState = serde_json::from_str(include_str!("../stored/wire-8/maintenance.json")).unwrap();
+    assert_eq!(cluster.0.maintenance, stored);
+
+    cluster.join_node("a", 1);
+    cluster.assert_rejected("R-TAKE-10", Cluster::assign("web", "b"));
+    cluster.assert_rejected("R-TAKE-10", Cluster::assign("db", "a"));
+    cluster.apply_ok(Cluster::assign("web", "a"));
+
+    // A group that is withdrawn for another reason stays down.
+    cluster.apply_ok(Cluster::unassign("web"));
+    cluster.apply_report("a", "web", ReportKind::Stopped);
+    cluster.assert_rejected("R-TAKE-10", Cluster::assign("web", "a"));
+}
+
+/// Harm: a node starts a service in the middle of an operator's work, after a reboot or with a new member.
+#[test]
+fn a_group_does_not_return_after_a_restart_or_an_edit() {
+    let mut cluster = cluster_after_loss(Capability::ReturnInMaintenance.version());
+    let incarnation = Incarnation(11);
+    cluster.apply_ok(Entry::Admit { node: "a".into(), identity: NodeIdentity(1), incarnation });
+    cluster.apply_ok(Entry::Probed { node: "a".into(), incarnation });
+    cluster.assert_rejected("R-TAKE-10", Cluster::assign("web", "a"));
+
+    let mut cluster = cluster_after_loss(Capability::ReturnInMaintenance.version());
+    cluster.join_node("a", 1);
+    let nodes = cluster.0.node_order.clone();
+    cluster.apply_ok(Entry::Configure { model: test_model(&["web cache", "db"]), digest: 2, nodes });
+    cluster.assert_rejected("R-TAKE-10", Cluster::assign("web", "a"));
+}
+
+/// Harm: a daemon of release 0.3.0 rejects an assignment that its peer applies.
+#[test]
+fn a_return_requires_its_wire_version() {
+    let mut cluster = cluster_after_loss(Capability::ReturnInMaintenance.version() - 1);
+    cluster.join_node("a", 1);
+    cluster.assert_rejected("R-TAKE-10", Cluster::assign("web", "a"));
+}
+
 #[test]
 fn the_groups_of_a_lost_node_in_maintenance_fail_over() {
     let mut cluster = cluster_in_maintenance(&["web"], MaintenanceSubject::Node("a".into()));

@@ -50,7 +50,9 @@ pub(crate) fn resolve_move(
     let (label, group) = (cluster.config().group_label(&group.id), group.id.clone());
     let Some(current) = node_of(&group) else {
         let help = format!("`hearth why {label}` shows the reason");
-        return Err(refused(format!("{label} is not running on any node"), Some(&help), false));
+        let cause =
+            if state.is_in_transit(&group) { "is already stopping or moving" } else { "is not running on any node" };
+        return Err(refused(format!("{label} {cause}"), Some(&help), false));
     };
 
     // A move to the current node is accepted if it replaces an earlier move that has not been carried out yet.

@@ -30,6 +30,11 @@ impl Dc {
         let view = self.live_view(cx.cluster);
         let has_no_other_node = |resource: &&ResourceId| {
             let Some((group, _)) = state.model.resource(resource) else { return false };
+            // A group in maintenance can run only on the node that has it, or had it last (R-TAKE-10).
+            let owner = state.assignments.get(&group.id).map(|assignment| &assignment.node);
+            if state.maintenance_of(&group.id).is_some() {
+                return owner.or_else(|| state.interrupted_owner(&group.id)) == Some(cx.cluster.local());
+            }
             let mut others = state.node_order.iter().filter(|name| **name != *cx.cluster.local());
             !others.any(|name| hearth_scheduler::can_run_group(state, &view, group, name))
         };

@@ -63,7 +63,10 @@ impl WaitCondition {
                 format!("{peer} is alive, so this node cannot continue without it")
             }
             WaitReason::Alive(SignOfLife::OneWayHeartbeat) => {
-                format!("{peer} is alive but does not receive this node's heartbeats, so this node will not take over")
+                return Some(WaitCondition::with_remedy(format!(
+                    "{peer} is alive but does not receive this node's heartbeats, so this node will not take over; check \
+                     the firewall of {peer} and the heartbeat paths"
+                )));
             }
             WaitReason::Alive(SignOfLife::Indirect) => {
                 return cluster.any_sign_of_life(now).map(WaitCondition::for_sign_of_life);
@@ -199,9 +202,9 @@ impl EpochState {
     /// Returns a message suffix that states how much longer this node will wait, and how to shorten that time. Returns
     /// an empty string if the duration is unknown.
     pub(crate) fn describe_time_left(&self, now: Timestamp) -> String {
-        // Each rejected packet prolongs the wait.
+        // A wait that needs an operator, for example because packets are rejected, is prolonged again and again.
         let until =
-            self.wait_condition.as_ref().filter(|waiting| !waiting.packets_rejected).and_then(|waiting| waiting.until);
+            self.wait_condition.as_ref().filter(|waiting| !waiting.includes_remedy).and_then(|waiting| waiting.until);
         let remaining = until.map_or(Duration::ZERO, |until| until.since(now));
         if remaining.is_zero() {
             String::new()

@@ -163,11 +163,17 @@ fn observed_state(
     let lost = cluster_state.nodes.get(&node).is_some_and(|node| node.member == MemberState::Lost);
     // A node does not report that it has withdrawn an address for lack of a link.
     let lacks_link = cluster_state.nodes.get(&node).is_some_and(|node| node.lacks_link(spec));
+    // A failed check remains failed in the cluster state while its node, after a restart, waits for it to pass.
+    let is_awaited_check = || {
+        let group = cluster_state.model.resource(&spec.id).filter(|_| spec.is_check());
+        group.is_some_and(|(group, _)| delayed_operation(cluster_state, group).is_some())
+    };
     let state = match reported.filter(|state| !(lacks_link && **state == ResourceState::Started)) {
         Some(_) | None if (lost || is_silent(cluster, &node)) && active.contains(&&node) => RunState::Unknown,
         Some(ResourceState::Started) if wanted.is_some() => RunState::Started,
         Some(ResourceState::Stale) if wanted.is_some() => RunState::Starting,
         Some(ResourceState::Started | ResourceState::Stale) => RunState::Stopping,
+        Some(ResourceState::Failed) if wanted.is_some() && is_awaited_check() => RunState::Starting,
         Some(ResourceState::Failed) => RunState::Failed,
         Some(ResourceState::Blocked) => RunState::Blocked,
         Some(ResourceState::Unknown) => RunState::Unknown,

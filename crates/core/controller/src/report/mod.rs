@@ -234,20 +234,20 @@ impl ReportContext<'_> {
             }
             if heartbeat.config_digests.1 != self.cluster.digest().1 {
                 notes.push(format!(
-                    "The haresources that {name} has loaded differs from the one loaded here: run `hearth apply` on the node that has the right one."
+                    "The resource configuration that {name} has loaded differs from the one loaded here: run `hearth apply` on the node that has the right files."
                 ));
             }
         }
 
         if crate::admin::review::are_local_files_outdated(self.cluster) {
             notes.push(
-                "The haresources loaded here differs from the running configuration, and is older. Run `hearth reload` if the \
-                 current file is already here, or else `hearth apply` on a node that has it."
+                "The resource configuration loaded here is older than the running one. Run `hearth reload` if the current \
+                 files are already here, or else `hearth apply` on a node that has them."
                     .to_owned(),
             );
         } else if self.cluster.cluster_state().is_some_and(|state| state.digest != self.cluster.digest().1) {
             notes.push(
-                "haresources on this node differs from the running configuration: run `hearth reload` to apply it."
+                "The resource configuration on this node differs from the running one: run `hearth reload` to apply it."
                     .to_owned(),
             );
         }

@@ -5,7 +5,7 @@ use crate::admin::maintenance::has_unmonitored_group;
 use crate::report::forecast::describe_first_risk;
 use crate::report::summary::{Headline, clause_about, describe_refused_packets, join_names};
 use crate::report::view::ReportContext;
-use hearth_api::{FailureView, GroupHealth, GroupView, Health, LinkState, NodeView, RunState, Status};
+use hearth_api::{FailureView, GroupHealth, GroupView, Health, LinkState, NodeState, NodeView, RunState, Status};
 use hearth_forecast::{Forecast, Risk};
 use hearth_model::graph::NodeCheck;
 use hearth_types::output::summarize_failure;
@@ -131,6 +131,9 @@ impl ReportContext<'_> {
             ("shut down", format!("Boot {list}, or start hearthd there."))
         } else if offline.iter().all(is_alive) {
             ("not a member yet", format!("If this lasts, run `hearth status` on {list}."))
+        } else if offline.iter().all(|node| node.state == NodeState::OneWay) {
+            let cause = "This node receives heartbeats from there, but its own do not arrive";
+            ("not a member", format!("{cause}: check the firewall of {list}, and the heartbeat paths."))
         } else if is_unfenced {
             let warning = "If hearthd is already running there, check the heartbeat links: both nodes may be serving (split-brain).";
             ("offline", format!("Bring {list} back up. {warning}"))

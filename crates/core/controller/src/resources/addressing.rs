@@ -12,7 +12,7 @@ use crate::{Output, Severity};
 use hearth_cib::{ClearSubject, ClusterState, MemberState, ResourceState};
 use hearth_executor::LocalState;
 use hearth_scheduler::{ProviderStatus, is_provider_overdue, provider_attribute};
-use hearth_types::output::to_single_line;
+use hearth_types::output::{shorten_text, to_single_line};
 use hearth_types::{GroupId, GroupSpec, Incarnation, OpAction, ResourceId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -178,7 +178,7 @@ pub(crate) fn anycast_attribute(ip: IpAddr) -> String {
 }
 
 fn shorten_reason(reason: &str) -> String {
-    to_single_line(reason).trim_end_matches('.').chars().take(MAX_REASON_CHARS).collect()
+    shorten_text(to_single_line(reason).trim_end_matches('.'), MAX_REASON_CHARS)
 }
 
 /// An attribute's new value, and the event that announces a change to it.

@@ -4,6 +4,7 @@
 use super::Resources;
 use crate::cluster::Cluster;
 use hearth_cib::ClusterState;
+use hearth_types::output::shorten_text;
 use hearth_types::{GroupSpec, ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -69,16 +70,13 @@ impl Resources {
         blocked.dedup_by_key(|((group, _), _)| *group);
         for ((group, _), cause) in blocked.into_iter().take(MAX_BLOCKED_GROUPS) {
             let name = format!("{START_BLOCKED_PREFIX}{}", state.model.groups[group].id);
-            values.insert(name, Some(cause.chars().take(MAX_CAUSE_CHARS).collect()));
+            values.insert(name, Some(shorten_text(cause, MAX_CAUSE_CHARS)));
         }
 
         let delayed = self.wait_reasons.iter().filter(|(id, _)| self.executor.is_delayed(id));
         for (id, text) in delayed.chain(&self.check_responses).take(MAX_BLOCKED_GROUPS) {
             if let Some((group, _)) = state.model.resource(id) {
-                values.insert(
-                    format!("{DELAYED_PREFIX}{}", group.id),
-                    Some(text.chars().take(MAX_CAUSE_CHARS).collect()),
-                );
+                values.insert(format!("{DELAYED_PREFIX}{}", group.id), Some(shorten_text(text, MAX_CAUSE_CHARS)));
             }
         }
 

@@ -7,7 +7,7 @@ use crate::effects::Effects;
 use crate::{Output, Severity};
 use hearth_executor::{ExecutorInput, UnmetCheck};
 use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
-use hearth_types::output::to_single_line;
+use hearth_types::output::{shorten_text, to_single_line};
 use hearth_types::resource::check::CheckSchedule;
 use hearth_types::{GroupId, MembershipGeneration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -124,7 +124,7 @@ impl Resources {
             checks.ready_since = None;
         }
 
-        let result = result.map_err(|reason| to_single_line(&reason).chars().take(MAX_REASON_CHARS).collect());
+        let result = result.map_err(|reason| shorten_text(&to_single_line(&reason), MAX_REASON_CHARS));
         let was_failing =
             checks.results.insert(name.to_owned(), result.clone()).is_some_and(|previous| previous.is_err());
         match result {

@@ -6,7 +6,7 @@ use super::Resources;
 use crate::cluster::Cluster;
 use hearth_api::{START_FAILED_PREFIX, UNREADY_PREFIX};
 use hearth_cib::{AttributeOwner, ClearSubject, ClusterState, Entry};
-use hearth_types::output::summarize_failure;
+use hearth_types::output::{shorten_text, summarize_failure};
 use hearth_types::{GroupId, MembershipGeneration, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ impl Resources {
     /// Brings the attributes up to date. Does nothing before the driver's first report, which older recordings lack.
     pub(crate) fn publish_readiness(&mut self, cluster: &Cluster, state: &ClusterState, now: Timestamp) {
         let (Some(readiness), local) = (&mut self.readiness, cluster.local()) else { return };
-        let shorten = |reason: &str| Some(reason.chars().take(MAX_REASON_CHARS).collect::<String>());
+        let shorten = |reason: &str| Some(shorten_text(reason, MAX_REASON_CHARS));
 
         let stored = state.attributes.transient_names(local).filter(|name| name.starts_with(UNREADY_PREFIX));
         let mut tests: BTreeMap<String, Option<String>> = stored.map(|name| (name.to_owned(), None)).collect();

@@ -299,8 +299,8 @@ impl<'a> Planner<'a> {
         description: &str,
     ) -> (String, Option<String>) {
         let Some(node) = current else {
-            let reason =
-                if self.adopt_group(group) { self.assignment_reason(group) } else { format!("it {description}") };
+            let is_assigned = self.return_interrupted_group(group) || self.adopt_group(group);
+            let reason = if is_assigned { self.assignment_reason(group) } else { format!("it {description}") };
             return (reason, Some(format!("it {description}")));
         };
 

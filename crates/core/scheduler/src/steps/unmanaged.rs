@@ -28,4 +28,15 @@ impl Planner<'_> {
             .and_then(|()| self.assign_group(group, choice))
             .is_ok()
     }
+
+    /// Assigns a group in maintenance to the node that had to stop it, once that node has rejoined (R-TAKE-10). Returns
+    /// true if the group was assigned.
+    pub(super) fn return_interrupted_group(&mut self, group: &GroupSpec) -> bool {
+        let is_available = |node: &&NodeName| self.view.alive.contains(*node) && !self.view.leaving.contains(*node);
+        let Some(node) = self.cluster_state.interrupted_owner(&group.id).filter(is_available).cloned() else {
+            return false;
+        };
+        let reason = "it was running there before the node lost contact".into();
+        self.assign_group(group, NodeChoice { node, cause: Cause::Placed, reason }).is_ok()
+    }
 }

@@ -5,6 +5,7 @@ use hearth_api::{GroupView, Status, TimelineEvent};
 use hearth_display::labels::{self, StateLabel};
 use hearth_display::status::{format_percent, has_meaningful_ratio};
 use hearth_display::{Tone, clock, sanitize};
+use hearth_types::output::shorten_text;
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use std::ops::Range;
@@ -28,10 +29,7 @@ pub(super) fn group_lines(
 
     let row = |marker: char, name: &str, style: Style, (tone, state): StateLabel, extra: String| {
         Line::from(vec![
-            Span::styled(
-                format!("{marker} {:name_width$}  ", truncate_with_ellipsis(&sanitize(name), name_width)),
-                style,
-            ),
+            Span::styled(format!("{marker} {:name_width$}  ", shorten_text(&sanitize(name), name_width)), style),
             Span::styled(format!("{:STATE_WIDTH$}", sanitize(&state)), screen.style(tone)),
             Span::raw(if is_wide { format!("  {}", sanitize(&extra)) } else { String::new() }),
         ])
@@ -120,8 +118,7 @@ fn event_lines(screen: &MonitorScreen, status: &Status, event: &TimelineEvent, w
     let mut prefix = format!("  {time} {marker} ");
     let text = sanitize(&labels::event_text(status, event)).into_owned();
     let text_width = width.saturating_sub(prefix.len());
-    let parts =
-        if marker == ' ' { vec![truncate_with_ellipsis(&text, text_width)] } else { wrap_text(&text, text_width) };
+    let parts = if marker == ' ' { vec![shorten_text(&text, text_width)] } else { wrap_text(&text, text_width) };
 
     let mut lines = Vec::new();
     for part in parts {
@@ -134,13 +131,6 @@ fn event_lines(screen: &MonitorScreen, status: &Status, event: &TimelineEvent, w
 fn wrap_indented(text: &str, indent: usize, width: usize, style: Style) -> Vec<Line<'static>> {
     let parts = wrap_text(&sanitize(text), width.saturating_sub(indent));
     parts.iter().map(|part| Line::styled(format!("{:indent$}{part}", ""), style)).collect()
-}
-
-fn truncate_with_ellipsis(text: &str, width: usize) -> String {
-    match text.chars().count() > width {
-        true => text.chars().take(width.saturating_sub(3)).chain("...".chars()).collect(),
-        false => text.to_owned(),
-    }
 }
 
 /// Wraps the text at spaces, and splits words that are longer than a line.

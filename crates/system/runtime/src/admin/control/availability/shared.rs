@@ -5,6 +5,7 @@
 
 use super::{Availability, GroupHistory, Outage, UNOBSERVED_CAUSE};
 use hearth_api::{AttributeScope, AttributeView, Request, Status};
+use hearth_types::output::shorten_text;
 
 /// The attribute set in the cluster state that holds the outages, with one attribute for each group.
 const ATTRIBUTE_SET: &str = "hearth-outages";
@@ -170,7 +171,7 @@ impl GroupHistory {
         let mut outages: Vec<Outage> = Vec::new();
         let mut text = String::new();
         for outage in self.outages.iter().rev().filter(|outage| outage.to_ms.is_some()) {
-            let cause = outage.cause.chars().take(MAX_CAUSE_CHARS).collect();
+            let cause = shorten_text(&outage.cause, MAX_CAUSE_CHARS);
             outages.insert(0, Outage { cause, ..outage.clone() });
             let candidate = serde_json::to_string(&outages).unwrap_or_default();
             if candidate.len() > MAX_ATTRIBUTE_LEN {
