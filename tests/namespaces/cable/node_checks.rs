@@ -1,6 +1,7 @@
 //! Tests `needs::`, `prefers::`, `notify::`, delayed failback, and the resources that move with an address, while a
 //! client uses the service.
 
+use crate::apply::SERVER_SCRIPT;
 use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed, ms};
 use hearth_api::{AttributeScope, AttributeView, Status};
 use hearth_lab::{ConfigFiles, Net, now, wait_until};
@@ -16,7 +17,8 @@ pub fn new_pair(line: &str, ha_cf: &str) -> Testbed {
         let path = format!("{}/resources/heartbeat/{name}", env!("CARGO_MANIFEST_DIR"));
         (name.to_owned(), std::fs::read_to_string(path).unwrap())
     });
-    let scripts = shipped.into_iter().chain([("hook".to_owned(), HOOK_SCRIPT.to_owned())]).collect();
+    let own = [("hook", HOOK_SCRIPT), ("server", SERVER_SCRIPT)].map(|(name, text)| (name.to_owned(), text.to_owned()));
+    let scripts = shipped.into_iter().chain(own).collect();
     let mut files = ConfigFiles { haresources: format!("a {line}\n"), scripts, ..ConfigFiles::default() };
     files.ha_cf.push_str(ha_cf);
     Testbed::new_pair(files, ECHO_PORT)
@@ -383,6 +385,18 @@ fn removal_of_an_address_that_a_check_tests_is_refused() {
 fn a_check_with_nothing_to_restart_moves_the_group() {
     let testbed = new_pair(&format!("10.77.0.50/24/eth0 check::{HEALTH_CHECK}"), "monitor 100ms check\n").start_all();
     testbed.wait_until_served_by("b", set_flag(&testbed, "a", "sick", true));
+}
+
+/// Harm: monitoring gets a different state and exit code from each node while a check is failing.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn both_nodes_report_that_a_restarted_service_is_waiting_for_its_check() {
+    let testbed = new_pair(&format!("10.77.0.50/24/eth0 server::one check::{HEALTH_CHECK}"), "monitor 100ms check\n");
+    let testbed = testbed.start_all();
+    set_flag(&testbed, "a", "sick", true);
+    for node in ["a", "b"] {
+        await_summary(&testbed, node, "Hearth is waiting for it");
+    }
 }
 
 /// Harm: clients see another MAC address after a move, or a route stays behind.

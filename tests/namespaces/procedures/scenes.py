@@ -289,7 +289,10 @@ def scene_samba(network: Network, manual: Manual) -> None:
 def scene_slow_recovery(network: Network, manual: Manual) -> None:
     network.play(manual.services, "Slow crash recovery", 1, on=BOTH)
     drop_in = "/etc/systemd/system/nginx.service.d/slow.conf"
-    network.type("web2", f"printf '[Service]\\nExecStartPre=sleep 100\\n' >{drop_in}; systemctl daemon-reload")
+    settings = "[Service]\\nExecStartPre=sleep 100\\nRestart=always\\n"
+    network.type("web2", f"printf '{settings}' >{drop_in}; systemctl daemon-reload")
+    # Hearth's drop-in overrides that of the site.
+    network.type("web2", "systemctl show --property=Restart nginx", "Restart=no")
     network["web1"].power_off()
     network.type("web2", "hearth status", "...Hearth is waiting for it...")
     network.expect_served("a start of 100 s", "web1", "web2")
