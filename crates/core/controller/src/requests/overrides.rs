@@ -72,6 +72,9 @@ fn success_message(state: &ClusterState, change: &Override) -> String {
     let nodes = nodes.join(", ");
     match change {
         Override::Standby(node) => format!("{node} is drained; `hearth node online {node}` ends that."),
+        Override::Online(node) if !state.is_admitted(node) => {
+            format!("The drain of {node} has ended, but the node is offline. It can run resources once it has joined.")
+        }
         Override::Online(node) => format!("{node} is online and can run resources again."),
         Override::Disable(names) => format!("Stopped and disabled: {}.", names.join(", ")),
         Override::Enable(names) if affected_resources(state, change).any(|(_, spec)| spec.is_cloned()) => {

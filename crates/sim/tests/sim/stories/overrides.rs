@@ -39,6 +39,16 @@ fn power_cycle_both(cluster: &mut TestCluster) {
     cluster.run(ms(5000));
 }
 
+/// Harm: an operator who patches one node after another is told that the first one is back, and reboots the second.
+#[test]
+fn ending_the_drain_of_a_node_that_is_off_does_not_call_it_online() {
+    let mut cluster = start_pair();
+    assert_reply(&mut cluster, standby_request("a", true), "Done", "a is drained");
+    cluster.power_off(A);
+    cluster.run(ms(3000));
+    assert_reply(&mut cluster, standby_request("a", false), "Done", "the node is offline");
+}
+
 /// Harm: a node that is being worked on takes the service back after its reboot.
 #[test]
 fn a_standby_survives_reboots_until_the_node_is_set_online() {

@@ -16,6 +16,8 @@ const CONFIRM_AFTER: Duration = Duration::from_secs(10);
 /// A condition that currently holds.
 struct ObservedCondition {
     since: Timestamp,
+    /// The time since which every finding has been [`ConditionFinding::Suspected`].
+    suspected_since: Option<Timestamp>,
     /// True if the condition has lasted for [`CONFIRM_AFTER`].
     is_confirmed: bool,
     /// True if this node has sent the alert for the condition.
@@ -30,6 +32,8 @@ pub(super) struct ConditionTracker(BTreeMap<Condition, ObservedCondition>);
 enum ConditionFinding {
     /// The condition holds, as the text describes.
     Holds(String),
+    /// The condition holds if this finding itself lasts for [`CONFIRM_AFTER`]. A check that has just begun may still pass.
+    Suspected(String),
     /// The condition does not hold. The text is the alert to send if it held before.
     Cleared(String),
     /// A group is stopping or starting. That is not reported, but the time counts if the start fails.
@@ -50,12 +54,18 @@ impl ConditionTracker {
             // Each node sees its own heartbeat paths. Everything else is the same on all nodes, so only one reports it.
             let is_sender = matches!(condition, Condition::LinkDown(_)) || is_reporting_node(status);
             let mut send = |holds, text| alerts.push(Input::Condition { condition: condition.clone(), holds, text });
-            let new = ObservedCondition { since: now, is_confirmed: false, is_alert_sent: false };
+            let new =
+                ObservedCondition { since: now, suspected_since: None, is_confirmed: false, is_alert_sent: false };
+            let is_suspected = matches!(finding, ConditionFinding::Suspected(_));
             match (finding, before.remove(&condition)) {
-                (ConditionFinding::Pending, previous) => _ = self.0.insert(condition, previous.unwrap_or(new)),
-                (ConditionFinding::Holds(text), previous) => {
+                (ConditionFinding::Pending, previous) => {
+                    self.0.insert(condition, ObservedCondition { suspected_since: None, ..previous.unwrap_or(new) });
+                }
+                (ConditionFinding::Holds(text) | ConditionFinding::Suspected(text), previous) => {
                     let mut observed = previous.unwrap_or(new);
-                    observed.is_confirmed = now.since(observed.since) >= CONFIRM_AFTER;
+                    observed.suspected_since = observed.suspected_since.or(Some(now)).filter(|_| is_suspected);
+                    observed.is_confirmed |=
+                        now.since(observed.suspected_since.unwrap_or(observed.since)) >= CONFIRM_AFTER;
                     if observed.is_confirmed && is_sender && !std::mem::replace(&mut observed.is_alert_sent, true) {
                         send(true, text);
                     }
@@ -149,7 +159,7 @@ fn group_finding(status: &Status, group: &GroupView) -> Option<ConditionFinding>
         (Some(GroupHealth::Changing), Some(node))
             if status.interrupted_by_fault.contains(&group.id) && lacks_only_checks(status, group) =>
         {
-            ConditionFinding::Holds(format!(
+            ConditionFinding::Suspected(format!(
                 "{label} has been started on {node} after a fault, but is failing its check."
             ))
         }
@@ -229,6 +239,11 @@ mod tests {
         waiting.interrupted_by_fault.push("ip".into());
         let alert = "shop has been started on a after a fault, but is failing its check.";
         assert_eq!(alert_texts(&[(0, &waiting), (10, &waiting)]), [alert]);
+
+        // The check has only just begun after a slow start.
+        let starting = sample_status("changing", "up", None);
+        assert_eq!(alert_texts(&[(0, &starting), (30, &waiting), (39, &waiting)]), [""; 0]);
+        assert_eq!(alert_texts(&[(0, &starting), (30, &waiting), (40, &waiting)]), [alert]);
     }
 
     #[test]

@@ -62,12 +62,15 @@ pub(super) struct Members {
     all: Vec<String>,
     /// The members other than checks.
     services: Vec<String>,
+    /// True if the group has had other members since, even if a rollback has restored these.
+    pub is_edited: bool,
 }
 
 impl Members {
     pub(super) fn new<'a>(ids: impl IntoIterator<Item = &'a String>, status: &Status) -> Members {
         let all = Vec::from_iter(ids.into_iter().cloned());
-        Members { services: all.iter().filter(|id| !status.internal.checks.contains(*id)).cloned().collect(), all }
+        let services = all.iter().filter(|id| !status.internal.checks.contains(*id)).cloned().collect();
+        Members { all, services, is_edited: false }
     }
 }
 
@@ -131,7 +134,7 @@ impl GroupHistory {
         };
         is_here
             && matches!(group.state, RunState::Starting | RunState::Stopped)
-            && group.resources != self.last_members.all
+            && (self.last_members.is_edited || group.resources != self.last_members.all)
             && keeps_old_members()
     }
 

@@ -310,6 +310,7 @@ impl Availability {
             if location != Location::Nowhere {
                 (history.last_members, history.is_spare) = (enabled_members(group), false);
             } else if history.is_spare || history.is_only_growing(group, status) {
+                history.last_members.is_edited = true;
                 continue;
             }
 

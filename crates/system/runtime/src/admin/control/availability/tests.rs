@@ -450,6 +450,22 @@ fn a_new_member_causes_an_outage_only_if_an_old_one_restarts() {
 }
 
 #[test]
+fn rolling_back_an_edited_check_is_no_outage() {
+    let mut availability = Availability::default();
+    for (hour, state, check) in
+        [(0, "started", "ok"), (1, "starting", "typo"), (2, "starting", "ok"), (3, "started", "ok")]
+    {
+        let mut status = status_at(hour, state, "web2");
+        let member = |id, state| serde_json::json!({ "id": id, "agent": "", "state": state, "group": "web", "may_be_active": [] });
+        status.resources = serde_json::from_value([member("nginx", "started"), member(check, state)].into()).unwrap();
+        status.groups[0].resources = vec!["nginx".into(), check.into()];
+        status.internal.checks.insert(check.into());
+        availability.observe(&status);
+    }
+    assert_eq!(availability.views(START_MS + 4 * HOUR_MS)[0].outages.len(), 0);
+}
+
+#[test]
 fn starting_a_disabled_member_is_no_outage() {
     let status = |hour, state, nginx| {
         let mut status = status_at(hour, state, "web2");
