@@ -180,8 +180,8 @@ class Events:
         """Removes the old manager's package and all that only it needs. In the old manager's run, nothing happens."""
 
         def play(cluster: Cluster) -> None:
-            # Reading the package lists would take most of the time.
-            apt = "DEBIAN_FRONTEND=noninteractive apt-get -y -o Dir::Etc::SourceList=- -o Dir::Etc::SourceParts=-"
+            # Rebuilding the index of the man pages would take most of the time.
+            apt = "rm -f /var/lib/man-db/auto-update; DEBIAN_FRONTEND=noninteractive apt-get -y"
             for host in reversed(cluster.hosts) if cluster.is_hearth else []:
                 require(host.shell(f"{apt} autoremove --purge {cluster.manager.name} >/var/log/removal 2>&1"))
 

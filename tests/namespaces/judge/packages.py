@@ -8,6 +8,8 @@ from machine import require, run
 
 STATUS = "var/lib/dpkg/status"
 AUTOMATIC = "var/lib/apt/extended_states"
+# Reading the package lists would take apt-get and apt-mark several seconds of processor time on each host.
+NO_SOURCES = ("etc/apt/apt.conf.d/99-no-sources", 'Dir::Etc::SourceList "-";\nDir::Etc::SourceParts "-";\n')
 
 
 def unpack(packages: list[Path], manager: str, layer: Path) -> None:
@@ -33,7 +35,7 @@ def unpack(packages: list[Path], manager: str, layer: Path) -> None:
             shutil.copy(script, info / f"{prefix}.{script.name}")
         shutil.rmtree(scripts)
 
-    for name, text in ((STATUS, status), (AUTOMATIC, automatic)):
+    for name, text in ((STATUS, status), (AUTOMATIC, automatic), NO_SOURCES):
         (layer / name).parent.mkdir(parents=True, exist_ok=True)
         (layer / name).write_text(text)
 

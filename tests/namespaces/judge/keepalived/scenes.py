@@ -60,7 +60,9 @@ def plan_scenes(deployment: Deployment) -> dict[str, list[Event]]:
     start = interval + takeover + deployment.longest("vrrp_startup_delay", 0)
     fall = takeover + max((check.interval * check.fall for check in deployment.checks), default=0)
     rise = takeover + max((check.interval * check.rise for check in deployment.checks), default=0)
-    events = Events(names, Timing(start, takeover, takeover, start, takeover, start, advert))
+    # A booted node begins its preempt_delay at the first advert, for which it waits as long as for a takeover.
+    rejoin = start + (takeover if deployment.longest("preempt_delay", 0) else 0)
+    events = Events(names, Timing(start, takeover, takeover, rejoin, takeover, start, advert))
     kill = f"touch {BROKEN}\nsystemctl stop {deployment.service}"
     repair = partial(repair_service, deployment.service)
 
