@@ -387,7 +387,8 @@ fn a_check_with_nothing_to_restart_moves_the_group() {
     testbed.wait_until_served_by("b", set_flag(&testbed, "a", "sick", true));
 }
 
-/// Harm: monitoring gets a different state and exit code from each node while a check is failing.
+/// Harm: monitoring gets a different state and exit code from each node while a check is failing, and the plan
+/// of its removal says that the check will be started.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn both_nodes_report_that_a_restarted_service_is_waiting_for_its_check() {
@@ -397,6 +398,11 @@ fn both_nodes_report_that_a_restarted_service_is_waiting_for_its_check() {
     for node in ["a", "b"] {
         await_summary(&testbed, node, "Hearth is waiting for it");
     }
+
+    let other_check = "a 10.77.0.50/24/eth0 server::one check::true\n";
+    std::fs::write(testbed.cluster.lab.host_dir("a").join("ha.d/haresources"), other_check).unwrap();
+    let plan = crate::apply::run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    assert!(plan.contains("1. stop check::") && !plan.contains("start check::test"), "{plan}");
 }
 
 /// Harm: clients see another MAC address after a move, or a route stays behind.

@@ -109,7 +109,10 @@ fn compute_plan(
     let step = |(call, number): (&AgentCall, usize)| {
         format!("{number}. {} {} on {}", call.action(), call.resource(), call.node)
     };
-    let mut steps: Vec<String> = trace.actions().zip(1..).map(step).collect();
+    // The dry run first completes a start that is due, even if the change removes that resource.
+    let configured: BTreeSet<_> = config.resources.resources().map(|(_, spec)| &spec.id).collect();
+    let is_step = |call: &&AgentCall| call.action() != "start" || configured.contains(&call.request.resource.id);
+    let mut steps: Vec<String> = trace.actions().filter(is_step).zip(1..).map(step).collect();
     if !trace.is_settled {
         steps.push("and so on: the cluster does not settle with this configuration".to_owned());
     } else if steps.is_empty() {
