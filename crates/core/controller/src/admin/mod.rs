@@ -361,7 +361,7 @@ pub(crate) fn failback_request(
     }
 
     if groups.is_empty() {
-        let text = "Nothing to do: every group is running on its preferred node.".to_owned();
+        let text = "Nothing to do: no group is away from its preferred node.".to_owned();
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }
     if let Some(refusal) = refused_by_maintenance(cluster, &groups) {

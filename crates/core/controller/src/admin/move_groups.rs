@@ -58,7 +58,10 @@ pub(crate) fn resolve_move(
     // A move to the current node is accepted if it replaces an earlier move that has not been carried out yet.
     let is_leaving = state.placements.get(&group).is_some_and(|placement| !placement.allows_node(&current));
     if to.as_ref() == Some(&current) && !is_leaving {
-        let text = format!("Nothing to do: {label} is already running on {current}.");
+        let text = match state.model.group(&group).is_some_and(|group| state.is_running(group)) {
+            true => format!("Nothing to do: {label} is already running on {current}."),
+            false => format!("Nothing to do: {label} is already assigned to {current}, but is not fully running."),
+        };
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }
 

@@ -151,9 +151,13 @@ pub(crate) fn handle_alert_result(
 ) {
     let Some(delivery) = fx.alerts.deliveries.remove(&id) else { return };
     let AlertDelivery { receiver, name, subject } = delivery;
+    // Without the subject in the text, the timeline would show it as a prefix, as if that node had sent the alert.
+    let alert = format!("{name} ({subject})");
     let (severity, event, text) = match &result {
-        Ok(_) => (Severity::Debug, "alert-done", format!("{receiver} was notified of {name}.")),
-        Err(reason) => (Severity::Warning, "alert-failed", format!("{receiver} was NOT notified of {name}: {reason}.")),
+        Ok(_) => (Severity::Debug, "alert-done", format!("{receiver} was notified of {alert}.")),
+        Err(reason) => {
+            (Severity::Warning, "alert-failed", format!("{receiver} was NOT notified of {alert}: {reason}."))
+        }
     };
     fx.events.note(now, severity, event, subject, text);
 

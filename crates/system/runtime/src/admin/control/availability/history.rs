@@ -132,10 +132,7 @@ impl GroupHistory {
             let kept = services.take_while(|member| old.contains(&member.id) || member.gate.is_some());
             kept.filter(|member| old.contains(&member.id) && member.state == RunState::Started).count() == old.len()
         };
-        is_here
-            && matches!(group.state, RunState::Starting | RunState::Stopped)
-            && (self.last_members.is_edited || group.resources != self.last_members.all)
-            && keeps_old_members()
+        is_here && (self.last_members.is_edited || group.resources != self.last_members.all) && keeps_old_members()
     }
 
     /// Updates the time of the last run on this node. `old_node` is where the group was running at the previous observation. A

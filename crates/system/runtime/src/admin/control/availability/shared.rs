@@ -40,7 +40,8 @@ impl Availability {
         let mut updates = Vec::new();
         for (group, history) in &mut self.groups {
             let is_over = history.outages.last().is_some_and(|last| last.to_ms.is_some());
-            if let Some(from_ms) = history.inherited_outage_ms.take_if(|_| is_over) {
+            let inherited_outage_ms = history.inherited_outage_ms.take_if(|_| is_over);
+            if let Some(from_ms) = inherited_outage_ms {
                 let stored = status.attributes.iter().find(|it| is_outage_attribute(it) && it.name == *group);
                 let stored: Vec<Outage> =
                     stored.and_then(|it| serde_json::from_str(&it.value).ok()).unwrap_or_default();
@@ -48,7 +49,9 @@ impl Availability {
             }
             if is_over && (history.has_correction || (is_dc && history.has_unreported_outage)) {
                 (history.has_correction, history.has_unreported_outage) = (false, false);
-                updates.push((group.clone(), Some(history.recent_outages_json())));
+                // A delayed report of the previous daemon's outages could overwrite a peer's report of newer ones.
+                let delay_ms = if inherited_outage_ms.is_some() { 0 } else { ATTRIBUTE_DELAY_MS };
+                updates.push((group.clone(), Some(history.recent_outages_json()), delay_ms));
             }
         }
 
@@ -60,11 +63,11 @@ impl Availability {
             .attributes
             .iter()
             .filter(|attribute| is_dc && is_outage_attribute(attribute) && !self.groups.contains_key(&attribute.name));
-        updates.extend(removed.map(|attribute| (attribute.name.clone(), None)));
+        updates.extend(removed.map(|attribute| (attribute.name.clone(), None, ATTRIBUTE_DELAY_MS)));
         let scope = || AttributeScope::Set { set: ATTRIBUTE_SET.to_owned() };
         updates
             .into_iter()
-            .map(|(name, value)| Request::Attribute { of: scope(), name, value, delay_ms: ATTRIBUTE_DELAY_MS })
+            .map(|(name, value, delay_ms)| Request::Attribute { of: scope(), name, value, delay_ms })
             .collect()
     }
 
@@ -242,7 +245,9 @@ mod tests {
             let history = GroupHistory { outages: vec![outage.clone()], ..GroupHistory::default() };
             availability.groups.insert("web".into(), history);
             availability.inherit_last_outages();
-            availability.take_reports(&status_with_report(stored)).len()
+            let reports = availability.take_reports(&status_with_report(stored));
+            assert!(reports.iter().all(|report| matches!(report, Request::Attribute { delay_ms: 0, .. })));
+            reports.len()
         };
         assert_eq!([reports(6500, &[]), reports(6500, std::slice::from_ref(&outage)), reports(60_000, &[])], [1, 0, 0]);
     }

@@ -1,5 +1,7 @@
 //! Tests of the availability figures across outages and restarts.
 
+mod edits;
+
 use super::*;
 use hearth_api::{NodeView, OutageView};
 
@@ -416,74 +418,10 @@ fn an_instance_that_is_not_needed_keeps_its_history_and_gains_no_outage() {
 
 #[test]
 fn a_stored_history_keeps_the_time_at_which_a_group_last_ran_here() {
-    let stored = include_str!("../../../../tests/stored/availability-2.json").trim_end();
+    let stored = include_str!("../../../../../tests/stored/availability-2.json").trim_end();
     let history: Availability = serde_json::from_str(stored).unwrap();
     assert_eq!(history.groups["shop"].last_ran_ms, Some(1_798_761_630_000));
     assert_eq!(serde_json::to_string(&history).unwrap(), stored);
-}
-
-#[test]
-fn a_new_member_causes_an_outage_only_if_an_old_one_restarts() {
-    let status = |hour, state, members: &[(&str, &str)]| {
-        let mut status = status_at(hour, state, "web2");
-        status.groups[0].resources = members.iter().map(|(id, _)| id.to_string()).collect();
-        let member = |(id, state): &(&str, &str)| {
-            let gate = (*id == "ip").then_some("shut");
-            serde_json::json!({ "id": id, "agent": "", "state": state, "group": "web", "may_be_active": [], "gate": gate })
-        };
-        status.resources = members.iter().map(|it| serde_json::from_value(member(it)).unwrap()).collect();
-        status
-    };
-    let cases = [
-        ("ip", "starting", "started", 0),
-        ("ip", "stopped", "started", 0),
-        ("ip", "starting", "starting", 1),
-        ("disk", "starting", "started", 1),
-    ];
-    for (new, state, old_member, outages) in cases {
-        let mut availability = Availability::default();
-        availability.observe(&status(0, "started", &[("nginx", "started")]));
-        availability.observe(&status(1, state, &[(new, state), ("nginx", old_member)]));
-        availability.observe(&status(2, "started", &[(new, "started"), ("nginx", "started")]));
-        assert_eq!(availability.views(START_MS + 3 * HOUR_MS)[0].outages.len(), outages, "{new} {old_member}");
-    }
-}
-
-#[test]
-fn rolling_back_an_edited_check_is_no_outage() {
-    let mut availability = Availability::default();
-    for (hour, state, check) in
-        [(0, "started", "ok"), (1, "starting", "typo"), (2, "starting", "ok"), (3, "started", "ok")]
-    {
-        let mut status = status_at(hour, state, "web2");
-        let member = |id, state| serde_json::json!({ "id": id, "agent": "", "state": state, "group": "web", "may_be_active": [] });
-        status.resources = serde_json::from_value([member("nginx", "started"), member(check, state)].into()).unwrap();
-        status.groups[0].resources = vec!["nginx".into(), check.into()];
-        status.internal.checks.insert(check.into());
-        availability.observe(&status);
-    }
-    assert_eq!(availability.views(START_MS + 4 * HOUR_MS)[0].outages.len(), 0);
-}
-
-#[test]
-fn starting_a_disabled_member_is_no_outage() {
-    let status = |hour, state, nginx| {
-        let mut status = status_at(hour, state, "web2");
-        status.groups[0].resources = vec!["disk".into(), "nginx".into()];
-        let member = |(id, state)| {
-            let member =
-                serde_json::json!({ "id": id, "agent": "", "state": state, "group": "web", "may_be_active": [] });
-            hearth_api::ResourceView { disabled: state == "stopped", ..serde_json::from_value(member).unwrap() }
-        };
-        status.resources = [("disk", "started"), ("nginx", nginx)].map(member).into();
-        status
-    };
-    let mut availability = Availability::default();
-    for status in [status(0, "started", "stopped"), status(1, "starting", "starting"), status(2, "started", "started")]
-    {
-        availability.observe(&status);
-    }
-    assert_eq!(availability.views(START_MS + 3 * HOUR_MS)[0].outages, []);
 }
 
 /// Harm: a group that has long been running on the survivor is counted among those that have just failed over.
