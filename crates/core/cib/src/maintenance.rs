@@ -182,7 +182,8 @@ impl ClusterState {
     /// there (R-TAKE-10). After a reboot or a restart of the daemon, it is unknown who stopped the group.
     pub fn interrupted_owner(&self, group: &GroupId) -> Option<&NodeName> {
         let (name, incarnation) = self.maintenance.interrupted_groups.get(group)?;
-        (self.nodes.get(name)?.incarnation == *incarnation).then_some(name)
+        let is_same_daemon = self.nodes.get(name)?.incarnation == *incarnation;
+        (is_same_daemon && !self.overrides.standby.contains_key(name)).then_some(name)
     }
 
     fn prune_unplaced(&mut self) {

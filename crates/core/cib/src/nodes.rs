@@ -363,6 +363,8 @@ impl ClusterState {
 
         let last = AssignmentId(node.lost_at_index.max(upto).0);
         self.clear_active_flags(name, last);
+        // An operator who relies on the fence may start the node's groups elsewhere by hand.
+        self.maintenance.interrupted_groups.retain(|_, (owner, _)| owner != name);
         if fence_makes_clean && self.resources_active_on(name).next().is_none() {
             self.node_mut(name)?.unclean = None;
         }

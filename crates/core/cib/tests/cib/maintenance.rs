@@ -97,6 +97,26 @@ fn a_group_does_not_return_after_a_restart_or_an_edit() {
     cluster.assert_rejected("R-TAKE-10", Cluster::assign("web", "a"));
 }
 
+/// Harm: an operator takes a lost node out of service and mounts its disk elsewhere, and the node mounts it again.
+#[test]
+fn a_group_does_not_return_to_a_fenced_or_drained_node() {
+    let fence = |cluster: &Cluster| {
+        let (generation, up_to_index) = (cluster.0.nodes[&NodeName::from("a")].generation, cluster.0.applied);
+        Entry::Fenced { node: "a".into(), generation, confirmation: "pdu".into(), up_to_index, request: None }
+    };
+    let drain = |cluster: &Cluster| Entry::Override {
+        request: cluster.request_id(2),
+        change: Override::Standby("a".into()),
+        by: "root".into(),
+    };
+    for entry in [fence, drain] {
+        let mut cluster = cluster_after_loss(Capability::ReturnInMaintenance.version());
+        cluster.apply_ok(entry(&cluster));
+        cluster.join_node("a", 1);
+        cluster.assert_rejected("R-TAKE-10", Cluster::assign("web", "a"));
+    }
+}
+
 /// Harm: a daemon of release 0.3.0 rejects an assignment that its peer applies.
 #[test]
 fn a_return_requires_its_wire_version() {
