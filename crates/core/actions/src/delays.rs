@@ -27,11 +27,11 @@ impl Solver<'_> {
         (0..self.slots.len()).for_each(|slot| self.add_migration(slot));
     }
 
-    /// Returns true if a node is restarting an instance that should leave it. Delaying the withdrawal would not delay the stop,
-    /// but only let the instance start there again.
+    /// Returns true if a node is restarting or recovering an instance that should leave it. Delaying the withdrawal would not
+    /// delay the stop, but only let the instance start there again.
     fn restarts_in_vain(&self, slot: usize) -> bool {
         let instance = self.slots[slot].instance;
-        instance.phase == Phase::Restarting && !instance.is_wanted
+        matches!(instance.phase, Phase::Failed | Phase::Restarting) && !instance.is_wanted
     }
 
     fn will_happen(&self, slot: usize, action: Action) -> bool {

@@ -15,7 +15,7 @@ const DEFAULT_SEEDS: Range<u64> = 0..60;
 const DETECTION_SEEDS: Range<u64> = 0..200;
 
 /// Writes the report and the daemons' events to a file, and returns its path.
-fn save_failure_report(plan: &CrmPlan, outcome: &PlanOutcome) -> String {
+pub(super) fn save_failure_report(plan: &CrmPlan, outcome: &PlanOutcome) -> String {
     let path = format!("{}/crm-seed-{}.txt", env!("CARGO_TARGET_TMPDIR"), plan.seed);
     let text = format!("{}\nThe daemons' events:\n\n{}", format_failure_report(plan, outcome), outcome.daemon_log);
     std::fs::write(&path, text).expect("the target directory is writable");

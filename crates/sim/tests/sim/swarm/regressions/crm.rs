@@ -1,11 +1,16 @@
 //! The crm seeds that once exposed a bug, each with a description of that bug.
 
+use crate::swarm::crm::save_failure_report;
 use hearth_sim::crm::{CrmPlan, PlanEvent, draw_plan, play_plan};
 use hearth_sim::{Act, FeatureAct, Rng};
 
 fn assert_seeds_pass(seeds: &[(u64, &str)], adjust: impl Fn(CrmPlan) -> CrmPlan) {
-    let fails = |seed| play_plan(&adjust(draw_plan(seed, None)), None).has_failed();
-    let failing_seeds: Vec<_> = seeds.iter().filter(|(seed, _)| fails(*seed)).collect();
+    let describe_failure = |(seed, bug): &(u64, &str)| {
+        let plan = adjust(draw_plan(*seed, None));
+        let outcome = play_plan(&plan, None);
+        outcome.has_failed().then(|| format!("{seed} ({bug}): {}", save_failure_report(&plan, &outcome)))
+    };
+    let failing_seeds: Vec<_> = seeds.iter().filter_map(describe_failure).collect();
     assert!(failing_seeds.is_empty(), "{failing_seeds:#?}");
 }
 
