@@ -39,7 +39,7 @@ fn power_cycle_both(cluster: &mut TestCluster) {
     cluster.run(ms(5000));
 }
 
-/// Harm: an operator who patches one node after another is told that the first one is back, and reboots the second.
+/// Harm: during patching, the first node is reported as online while it is still off, and the operator reboots the second.
 #[test]
 fn ending_the_drain_of_a_node_that_is_off_does_not_call_it_online() {
     let mut cluster = start_pair();
