@@ -6,13 +6,17 @@ use crate::dc::Dc;
 use hearth_cib::{ClusterState, Entry, MemberState};
 use hearth_types::{NodeName, ResourceId, Timestamp};
 use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The interval at which Linux repeats an ARP request. When a ping node returns, one node can reach it this much earlier
+/// than another.
+const ARP_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Dc {
     /// Proposes what each node can serve, according to its heartbeats. Carrier changes are proposed at once, and ping
     /// counts when they have been stable for the duration of a lease.
     pub(crate) fn propose_connectivity(&mut self, cluster: &mut Cluster, now: Timestamp) {
         let timing = cluster.config().cluster.timing;
-        let lease = timing.lease();
         let local = (
             cluster.connectivity().unservable_resources(now, timing.carrier_grace),
             cluster.connectivity().ping_counts(now, timing.deadping),
@@ -20,21 +24,14 @@ impl Dc {
         let alive = cluster.members().peers().filter(|(_, peer)| peer.is_alive());
         let heartbeats = alive.filter_map(|(name, peer)| Some((name, peer.last_heartbeat.as_deref()?)));
 
-        // The counts are compared with each other, so they are proposed together, once all have been stable for a lease
-        // (R-MEM-9).
-        let mut settled = true;
         let counts = heartbeats.clone().map(|(name, heartbeat)| (name, heartbeat.ping_counts.0));
-        for (name, count) in counts.chain([(cluster.local(), local.1.0)]) {
-            match self.ping_counts.get(name) {
-                Some((previous, since)) if *previous == count => settled &= now.since(*since) >= lease,
-                _ => {
-                    self.ping_counts.insert(name.clone(), (count, now));
-                    settled = false;
-                }
-            }
-        }
+        let is_stable = self.track_ping_counts(counts.chain([(cluster.local(), local.1.0)]), now, timing.lease());
 
         let Some(state) = cluster.state_with_pending() else { return };
+        // The counts are compared with each other, so they are proposed together (R-MEM-9). The recorded count of a silent
+        // member may be from before a fault that has hit all nodes.
+        let settled =
+            is_stable && cluster.other_nodes().all(|name| cluster.is_reachable(name) || !state.is_admitted(name));
         let due_counts = |name, counts| (settled || are_first_and_equal(state, name, counts)).then_some(counts);
         let mut entries: Vec<Entry> = Vec::new();
         entries.extend(connectivity_entry(
@@ -52,6 +49,28 @@ impl Dc {
         for entry in entries {
             cluster.propose(entry);
         }
+    }
+
+    /// Notes the current ping counts of the nodes that are alive. Returns true if all have been stable for `lease`.
+    fn track_ping_counts<'a>(
+        &mut self,
+        counts: impl Iterator<Item = (&'a NodeName, u16)> + Clone,
+        now: Timestamp,
+        lease: Duration,
+    ) -> bool {
+        let lowest = counts.clone().map(|(_, count)| count).min().unwrap_or(0);
+        for (name, count) in counts.clone() {
+            let previous = self.ping_counts.get(name).map(|(previous, _)| *previous);
+            if previous != Some(count) {
+                let is_ahead = previous.is_some_and(|previous| previous < count) && count > lowest;
+                let since = if is_ahead { now + ARP_RETRY_INTERVAL } else { now };
+                self.ping_counts.insert(name.clone(), (count, since));
+            }
+        }
+        if self.ping_counts.len() > counts.clone().count() {
+            self.ping_counts.retain(|name, _| counts.clone().any(|(alive, _)| alive == name));
+        }
+        self.ping_counts.values().all(|(_, since)| now >= *since + lease)
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct Dc {
     /// The inputs for which the last plan was made.
     #[serde(rename = "planned")]
     last_plan_inputs: Option<(Index, LiveView, EpochName)>,
-    /// The number of ping nodes that each node reaches, and the time since which that number has been stable.
+    /// The number of ping nodes that each node reaches, and the time from which that number counts as stable.
     #[serde(rename = "standings")]
     ping_counts: BTreeMap<NodeName, (u16, Timestamp)>,
     #[serde(rename = "failures")]
@@ -111,7 +111,6 @@ impl Dc {
 
     /// Forgets a node that ha.cf no longer names.
     pub(crate) fn forget_node(&mut self, node: &NodeName) {
-        self.ping_counts.remove(node);
         self.flap_damping.forget_node(node);
     }
 }
