@@ -431,6 +431,21 @@ fn edit_keeps_a_resource_stopped_and_does_not_end_maintenance() {
     assert_eq!(read_config(&testbed, "a", "port"), "two\n");
 }
 
+/// Harm: `apply` waits for a start that maintenance prevents, and the cron jobs of the owner stop running.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn member_that_is_added_in_maintenance_starts_when_it_ends() {
+    let testbed = start_with_server();
+    run_hearth(&testbed, "a", &["maintenance", "on"], 0);
+    edit_config(&testbed, "a", "haresources", |text| text.replace("::one", "::one 10.77.0.51/24/eth0"));
+    let reply = run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    assert!(reply.contains("10.77.0.51/24/eth0 will start when the maintenance ends"), "{reply}");
+    run_hearth(&testbed, "a", &["owns", "shop"], 0);
+
+    run_hearth(&testbed, "a", &["maintenance", "off"], 0);
+    testbed.wait_for_status("b", "all run", |status| status.resources.iter().all(|member| member.state == "started"));
+}
+
 /// Harm: a second rollback restores the change that the first one has undone, or skips a change that a reload made.
 #[test]
 #[ignore = "needs root: ./run test"]

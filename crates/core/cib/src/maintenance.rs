@@ -2,7 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
-use hearth_types::{GroupId, Incarnation, NodeName, OpAction};
+use hearth_types::{GroupId, Incarnation, NodeName, OpAction, ResourceId};
 use serde::{Deserialize, Serialize};
 
 use crate::{Capability, ChangeKind, ClusterState, IndexedModel, Rejection};
@@ -82,6 +82,14 @@ impl ClusterState {
                 self.maintenance.request_for_group(group).filter(|_| self.maintenance.unplaced_groups.contains(group))
             }
         }
+    }
+
+    /// Returns true if a member was added to a group that has a node and is in maintenance. It starts when the maintenance ends.
+    pub fn is_added_in_maintenance(&self, group: &GroupId, member: &ResourceId) -> bool {
+        let is_new_on = |node: &NodeName| {
+            self.active_flag(member, node).is_none() && !self.states.contains_key(&(member.clone(), node.clone()))
+        };
+        self.maintenance_of(group).is_some() && self.assignments.get(group).is_some_and(|it| is_new_on(&it.node))
     }
 
     /// Returns true if the whole cluster, or every one of its groups, is in maintenance.

@@ -63,7 +63,10 @@ pub(crate) fn run_owns(socket: &Path, options: &OwnsOptions) -> Result<Exit, Cli
     let group = find_group(&status, &options.group)?;
     // A node that is not online may know only the cluster state from before it was cut off or restarted.
     let is_online = status.nodes.iter().any(|node| node.local && node.online);
-    let is_running = status.group_members(group).all(|member| member.state == RunState::Started);
+    // An enabled member of a running group is stopped only if it was added in maintenance.
+    let is_running = status
+        .group_members(group)
+        .all(|member| member.state == RunState::Started || (group.state == RunState::Started && !member.disabled));
     let is_owner = is_online && is_running && group.node.as_ref() == Some(&status.local);
     Ok(if is_owner { Exit::Success } else { Exit::Negative })
 }

@@ -81,7 +81,22 @@ pub(crate) fn maintenance_explanation(cluster: &Cluster, state: &ClusterState, g
     covering_maintenance(state, &group.id).map_or_else(from_config, |(subject, window)| {
         let (since, end_hint) = (describe_since(window), end_maintenance_command(cluster, &subject));
         format!(" It is in maintenance{since}: neither monitored nor recovered; {end_hint} ends it.")
+            + &describe_added_members(state, std::slice::from_ref(group))
     })
+}
+
+/// Returns a sentence, with a leading space, about the members that were added to `groups` in maintenance.
+fn describe_added_members(state: &ClusterState, groups: &[GroupSpec]) -> String {
+    let members =
+        groups.iter().flat_map(|group| state.overrides.enabled_members(group).iter().map(|it| (&group.id, &it.id)));
+    let added = members.filter(|(group, member)| state.is_added_in_maintenance(group, member));
+    match added.map(|(_, member)| member.as_str()).collect::<Vec<_>>()[..] {
+        [] => String::new(),
+        [member] => format!(" {member} will start when the maintenance ends."),
+        [member, ref others @ ..] => {
+            format!(" {member} and {} more will start when the maintenance ends.", others.len())
+        }
+    }
 }
 
 fn resolve_subject(cluster: &Cluster, state: &ClusterState, name: Option<&str>) -> Result<MaintenanceSubject, Reply> {
@@ -206,7 +221,8 @@ pub(crate) fn maintenance_notice(cluster: &Cluster) -> Option<String> {
         describe_since(window),
         end_maintenance_command(cluster, if more > 0 { &MaintenanceSubject::All } else { &subject }),
     );
-    Some(format!("{headline}{since}, without monitoring or recovery. Run {command} to end it."))
+    let added = describe_added_members(state, &state.model.groups);
+    Some(format!("{headline}{since}, without monitoring or recovery. Run {command} to end it.{added}"))
 }
 
 /// Validates a command. Returns its subject and the message for its completion, or an immediate reply such as "nothing

@@ -13,6 +13,7 @@ use crate::resources::blocked_starts::{delayed_operation, start_blocker};
 use hearth_api::{Explanation, GroupView, PlacementCandidate, Reply, ResourceView, RunState};
 use hearth_cib::{Assignment, ClusterState, MemberState, ResourceState};
 use hearth_executor::LocalState;
+use hearth_model::graph::Management;
 use hearth_scheduler::{Demand, GroupPlacement, Plan};
 use hearth_types::output::summarize_failure;
 use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
@@ -53,7 +54,8 @@ pub(crate) fn all_groups_started(resources: &Resources, cluster: &Cluster) -> bo
         .is_none_or(|cluster_state| cluster_state.model.groups.iter().all(|group| is_started(cluster_state, group)))
 }
 
-/// Returns the state of a group. Members that are stopped on purpose do not count, unless all of them are.
+/// Returns the state of a group. Members that are stopped on purpose or were added in maintenance do not count, unless no
+/// other member remains.
 fn group_state(
     resources: &Resources,
     cluster: &Cluster,
@@ -69,6 +71,12 @@ fn group_state(
         states.truncate(members);
     }
 
+    let wanted = &group.resources[..states.len()];
+    let is_added = |member: &ResourceSpec| cluster_state.is_added_in_maintenance(&group.id, &member.id);
+    if !wanted.iter().all(is_added) {
+        states = wanted.iter().zip(states).filter(|(member, _)| !is_added(member)).map(|(_, state)| state).collect();
+    }
+
     let assigned = cluster_state.assignments.contains_key(&group.id);
     // The resources of a lost node are not known to be running, and no other node may start them yet (R-TAKE-2,
     // R-TAKE-3).
@@ -80,7 +88,7 @@ fn group_state(
         !assigned && group.resources.iter().any(|member| cluster_state.blocking_lost_node(member).is_some());
 
     // An owner without a link keeps its assignment if no other node has one.
-    let lacks_link = owner.is_some_and(|node| group.resources.iter().take(states.len()).any(|it| node.lacks_link(it)));
+    let lacks_link = owner.is_some_and(|node| wanted.iter().any(|it| node.lacks_link(it)));
 
     if states.contains(&RunState::Blocked)
         || (owner_lost && states.contains(&RunState::Unknown))
@@ -142,7 +150,10 @@ fn observed_state(
     // (R-TAKE-8).
     let failures = cluster_state.failure_count(&spec.id, &node, OpAction::Start);
     let start_abandoned = failures > 0 && cluster_state.active_flag(&spec.id, &node).is_none();
-    let will_start = wanted.is_some() && cluster.graph().management(spec) == hearth_model::graph::Management::Managed;
+    // In maintenance, the DC assigns no further member.
+    let is_paused = group.is_some_and(|group| cluster_state.maintenance_of(group).is_some())
+        && cluster_state.active_flag(&spec.id, &node).is_none();
+    let will_start = wanted.is_some() && !is_paused && cluster.graph().management(spec) == Management::Managed;
 
     if node == *cluster.local() && !cluster.has_no_epoch() {
         let will_start = will_start && (cluster.has_quorum() || resources.executor().may_start());
