@@ -50,6 +50,26 @@ fn a_node_that_was_cut_off_reports_the_failover() {
     testbed.wait_for_status("a", "reports the same failover", |status| status.last_failover == expected.last_failover);
 }
 
+/// Harm: after a switch has rebooted, the status shows an older outage as the last one, or a fraction of the real one.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn both_nodes_report_the_outage_after_all_cables_were_pulled() {
+    let testbed = Testbed::start_with_group("ping 10.77.0.1\n");
+    let from = testbed.cluster.lab.pull_cables("a", &Net::ALL).unwrap();
+    testbed.cluster.lab.pull_cables("b", &Net::ALL).unwrap();
+    testbed.observe_for(ms(5500));
+    let reconnected_at = testbed.cluster.lab.reconnect_cables("a", &Net::ALL).unwrap();
+    testbed.cluster.lab.reconnect_cables("b", &Net::ALL).unwrap();
+
+    let shortest_ms = (reconnected_at - from - DEADTIME) / ms(1);
+    for node in ["a", "b"] {
+        testbed.wait_for_status(node, "reports the whole outage and its cause", |status| {
+            let last = status.availability.first().and_then(|group| group.outages.first());
+            last.is_some_and(|last| last.took_ms >= Some(shortest_ms) && last.cause.contains("link"))
+        });
+    }
+}
+
 /// Harm: an operator restarts the owner's network during maintenance, and the service stays down (R-TAKE-10).
 #[test]
 #[ignore = "needs root: ./run test"]

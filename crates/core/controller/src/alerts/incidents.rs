@@ -242,8 +242,11 @@ fn describe_node_fault(
         return Some((format!("{name} was unclean ({})", unclean.reason), Duration::ZERO));
     }
     for (id, address) in group.resources.iter().filter_map(|member| Some((&member.id, member.address()?))) {
-        if node.unservable_resources.contains(id) {
-            return Some((format!("{name} lost a network link"), timing.carrier_grace));
+        let recorded = node.unservable_resources.contains(id).then_some(timing.carrier_grace);
+        // A node without any link cannot record that in the cluster state.
+        let lost_at = cluster.connectivity().carrier_lost_at(id).filter(|_| name == cluster.local());
+        if let Some(detection) = recorded.or(lost_at.map(|at| cluster.last_wake_at().since(at))) {
+            return Some((format!("{name} lost a network link"), detection));
         }
         if !state.attributes.is_empty() && hearth_scheduler::is_provider_overdue(state, name, address.ip) {
             return Some((format!("{name} did not get {id} from its provider"), Duration::ZERO));

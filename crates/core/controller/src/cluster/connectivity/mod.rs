@@ -417,6 +417,11 @@ impl Connectivity {
         interfaces.any(|(interface, _)| self.port(interface).is_some_and(|port| !Self::is_carrier_settled(port, now)))
     }
 
+    /// Returns the time since which the interface of a virtual IP has had no carrier, or `None` if it has one.
+    pub(crate) fn carrier_lost_at(&self, resource: &ResourceId) -> Option<Timestamp> {
+        self.port(self.address_interface(resource)).filter(|port| port.carrier == Carrier::Down).map(|port| port.since)
+    }
+
     /// Returns the virtual IPs whose interface has been without carrier for `duration`. They must be withdrawn.
     pub(crate) fn addresses_without_carrier(&self, now: Timestamp, duration: Duration) -> BTreeSet<ResourceId> {
         if self.ports.values().all(|port| port.carrier != Carrier::Down) {

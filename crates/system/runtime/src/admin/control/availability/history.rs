@@ -54,6 +54,24 @@ pub(super) struct GroupHistory {
     /// The circumstances of the outage in progress, if it began without a quorum.
     #[serde(skip)]
     pub presumed: Option<PresumedOutage>,
+    /// The stop of the group on this node while it was cut off.
+    #[serde(skip)]
+    pub local_stop: Option<LocalStop>,
+    /// The start of the latest outage that only this node has observed, because it was the owner and had no quorum.
+    #[serde(skip)]
+    pub own_outage_ms: Option<u64>,
+    /// The start of the latest wrong report of that outage.
+    #[serde(skip)]
+    pub corrected_report_ms: Option<u64>,
+}
+
+/// The stop of a group on a node that is cut off. Whether it was an outage is known only when the node has returned.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct LocalStop {
+    at_ms: u64,
+    incident: Option<Incident>,
+    /// The membership generation of the node.
+    generation: Option<u64>,
 }
 
 /// The ids of some members of a group, in their order.
@@ -112,6 +130,10 @@ impl Location {
             _ => Location::Nowhere,
         })
     }
+}
+
+fn local_generation(status: &Status) -> Option<u64> {
+    status.internal.generations.get(&status.local).copied()
 }
 
 impl GroupHistory {
@@ -189,23 +211,48 @@ impl GroupHistory {
         self.outages.push(Outage { from_ms, to_ms, cause, ..Outage::default() });
     }
 
+    /// Notes that the group is not running, if it was assigned to this node when the node was cut off.
+    pub(super) fn note_local_stop(&mut self, group: &GroupView, status: &Status) {
+        let was_here = match &self.last_location {
+            Some(Location::Node(node)) => *node == status.local,
+            Some(Location::Nowhere) => group.node.as_ref() == Some(&status.local),
+            None => false,
+        };
+        if was_here && self.local_stop.is_none() {
+            let incident = status.internal.incidents.get(&group.id).filter(|it| it.ended_at.is_none()).cloned();
+            self.local_stop = Some(LocalStop { at_ms: status.wall_ms, incident, generation: local_generation(status) });
+        }
+    }
+
+    /// Begins an outage at the noted stop if this node has remained a member, because no other node has then taken the group
+    /// over. That happens if all nodes were cut off. Returns true if it has begun one.
+    pub(super) fn confirm_local_stop(&mut self, group: &GroupView, status: &Status) -> bool {
+        let stop = self.local_stop.take().filter(|stop| stop.generation == local_generation(status));
+        let Some(LocalStop { at_ms, incident, generation }) = stop else { return false };
+        self.record_outage((at_ms, None), Some(status.local.clone()), incident.as_ref(), (group, status));
+        self.presumed = Some(PresumedOutage { node: status.local.clone(), generation, applied: status.applied });
+        (self.last_location, self.unobserved_since_ms) = (Some(Location::Nowhere), None);
+        true
+    }
+
     /// Notes that this node has missed a part of the last outage. A peer's report replaces that outage.
     pub(super) fn mark_incomplete(&mut self) {
         self.outages.last_mut().into_iter().for_each(|outage| outage.is_incomplete = true);
     }
 
-    /// Settles a presumed outage after which the group is running on the same node, under the same daemon, and without an
-    /// interruption in the log. Only that node knows whether the group was down, so it reports its outage, and the others
-    /// delete theirs. Returns the start of a deleted outage.
+    /// Settles a presumed outage once the group is running again, if its previous owner has remained a member. Only that node
+    /// knows whether the group was down, so it reports its outage. The others delete theirs, unless the group has moved or the
+    /// log shows an interruption. Returns the start of a deleted outage.
     pub(super) fn settle_presumed_outage(&mut self, logged: Option<&Incident>, status: &Status) -> Option<u64> {
         let Some(Location::Node(node)) = &self.last_location else { return None };
-        let presumed = self.presumed.take().filter(|presumed| {
-            presumed.node == *node
-                && presumed.generation.as_ref() == status.internal.generations.get(node)
-                && logged.is_none_or(|incident| incident.ended_at.is_some_and(|index| index <= presumed.applied))
-        })?;
+        let presumed =
+            self.presumed.take().filter(|it| it.generation.as_ref() == status.internal.generations.get(&it.node))?;
         if presumed.node == status.local {
-            self.has_correction = true;
+            (self.own_outage_ms, self.has_correction) = (self.outages.last().map(|outage| outage.from_ms), true);
+            return None;
+        }
+        let is_old = |incident: &Incident| incident.ended_at.is_some_and(|index| index <= presumed.applied);
+        if presumed.node != *node || !logged.is_none_or(is_old) {
             return None;
         }
         (self.cause_kind, self.has_unreported_outage) = (None, false);

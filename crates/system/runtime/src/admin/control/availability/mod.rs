@@ -58,7 +58,7 @@ impl ControlClients {
     pub(crate) fn add_history(&self, status: &mut Status) {
         let mut availability = self.availability.lock().unwrap_or_else(PoisonError::into_inner);
         if !is_member(status) {
-            availability.has_observed = false;
+            availability.observe_as_non_member(status);
         } else if !availability.is_paused {
             availability.is_unsaved |= availability.observe(status);
         }
@@ -271,6 +271,14 @@ impl Availability {
         is_renamed || self.groups.len() != group_count
     }
 
+    /// Notes the groups that this node has stopped while it is cut off. It knows nothing about the other nodes then.
+    fn observe_as_non_member(&mut self, status: &Status) {
+        self.has_observed = false;
+        for group in status.groups.iter().filter(|group| group.state != RunState::Started) {
+            self.groups.get_mut(&group.id).into_iter().for_each(|history| history.note_local_stop(group, status));
+        }
+    }
+
     /// Records the current state of the groups. Returns true if the history has changed and should be saved.
     pub(crate) fn observe(&mut self, status: &Status) -> bool {
         let now_ms = status.wall_ms;
@@ -304,6 +312,7 @@ impl Availability {
                 continue;
             };
             // A group that was still being probed at the first observation has been unobserved for longer.
+            changed |= history.confirm_local_stop(group, status);
             let unobserved_since_ms = history.unobserved_since_ms.take();
             let (has_resumed, last_seen_ms) =
                 (unobserved_since_ms.is_some(), unobserved_since_ms.unwrap_or(last_seen_ms));

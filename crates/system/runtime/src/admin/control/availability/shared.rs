@@ -109,7 +109,7 @@ impl Availability {
             let is_missed = |outage: &Outage| outage.from_ms < to_ms && outage.to_ms.is_some_and(|end| end > from_ms);
 
             for outage in reported.iter().filter(|outage| is_missed(outage)) {
-                if history.has_observed(outage) {
+                if history.reject_report(outage) || history.has_observed(outage, from_ms) {
                     continue;
                 }
 
@@ -142,9 +142,21 @@ impl Availability {
 }
 
 impl GroupHistory {
-    /// Returns true if this node has observed a reported outage until its end. The peer may have dated that end slightly later.
-    fn has_observed(&self, reported: &Outage) -> bool {
-        let mut ends = self.outages.iter().filter(|local| !local.is_estimate()).filter_map(|local| local.to_ms);
+    /// Returns true if a report concerns the outage that only this node has observed. Prepares one correction of a wrong report.
+    fn reject_report(&mut self, reported: &Outage) -> bool {
+        let own = self.outages.iter().find(|local| Some(local.from_ms) == self.own_outage_ms);
+        let Some(own) = own.filter(|own| own.overlaps(reported)) else { return false };
+        if reported.from_ms != own.from_ms {
+            self.has_correction |= self.corrected_report_ms.replace(reported.from_ms) != Some(reported.from_ms);
+        }
+        true
+    }
+
+    /// Returns true if this node has observed the whole of a reported outage by `until_ms`. The peer may have dated its end
+    /// slightly later.
+    fn has_observed(&self, reported: &Outage, until_ms: u64) -> bool {
+        let observed = self.outages.iter().filter(|local| !local.is_estimate() && local.from_ms <= until_ms);
+        let mut ends = observed.filter_map(|local| local.to_ms);
         ends.any(|end| reported.from_ms < end && reported.to_ms.is_some_and(|to| to.abs_diff(end) <= END_TOLERANCE_MS))
     }
 
