@@ -168,7 +168,7 @@ fn evaluate_groups(view: &ReportContext<'_>, state: &ClusterState, verification:
     // only if an operation has failed.
     let is_undisturbed = verification.owners.iter().all(|(node, generation)| {
         let is_same_member = state.is_admitted(node) && state.nodes[node].generation == *generation;
-        is_same_member && alive.alive.contains(node) && !alive.leaving.contains(node)
+        is_same_member && alive.is_staying(node)
     });
     // Constraints that leave a group without a node were reviewed before the change, and are intended.
     let destinations = hearth_scheduler::destinations(state, &alive, |_, _| false);

@@ -74,6 +74,13 @@ pub struct LiveView {
     pub model: CompiledModel,
 }
 
+impl LiveView {
+    /// Returns true if a node is alive and is not shutting down.
+    pub fn is_staying(&self, node: &NodeName) -> bool {
+        self.alive.contains(node) && !self.leaving.contains(node)
+    }
+}
+
 /// The kind of event that led to a planned action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

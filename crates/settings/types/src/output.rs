@@ -114,7 +114,7 @@ pub fn extract_failure_reason(output: &str) -> String {
     let next =
         lines.get(index + 1).filter(|_| lines[index].ends_with(':') && ranks[index + 1] > LineRelevance::OutcomeOnly);
     let reason = next.map_or_else(|| lines[index].clone(), |next| format!("{} {next}", lines[index]));
-    reason.chars().take(MAX_REASON_CHARS).collect()
+    shorten_text(&reason, MAX_REASON_CHARS)
 }
 
 /// Shortens the message of a failed operation to one line, which contains the agent's exit status and the reason from

@@ -113,9 +113,9 @@ impl Planner<'_> {
             return None;
         }
 
-        let is_probing = |name: &NodeName| self.view.alive.contains(name) && !self.view.leaving.contains(name);
-        let joining =
-            nodes.find(|(name, node)| node.member == MemberState::Admitted && !node.has_probed && is_probing(name));
+        let joining = nodes.find(|(name, node)| {
+            node.member == MemberState::Admitted && !node.has_probed && self.view.is_staying(name)
+        });
         joining.map(|(name, _)| name.clone())
     }
 }

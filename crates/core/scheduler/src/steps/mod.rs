@@ -330,10 +330,10 @@ impl<'a> Planner<'a> {
             .iter()
             .any(|member| has_report(&member.id) || self.cluster_state.active_nodes(&member.id).next().is_some());
 
-        let silent_or_leaving = |name: &NodeName| !self.view.alive.contains(name) || self.view.leaving.contains(name);
         let awaited = self.cluster_state.nodes.iter().find(|(name, node)| {
             let is_new = node.generation == MembershipGeneration::default().next();
-            let is_awaited = node.member == MemberState::Admitted && (is_new || !is_known) && !silent_or_leaving(name);
+            let is_awaited =
+                node.member == MemberState::Admitted && (is_new || !is_known) && self.view.is_staying(name);
             is_awaited
                 && (!node.has_probed
                     || (self.lacks_check_result(group, name) && self.could_outrank(group, name, chosen)))

@@ -18,8 +18,8 @@ impl Planner<'_> {
             group.resources.iter().take_while(is_running).count()
         };
 
-        let is_available = |node: &&NodeName| self.view.alive.contains(*node) && !self.view.leaving.contains(*node);
-        let mut found = state.node_order.iter().filter(is_available).map(|node| (node.clone(), running(node)));
+        let mut found =
+            state.node_order.iter().filter(|node| self.view.is_staying(node)).map(|node| (node.clone(), running(node)));
         let Some((node, member_count)) = found.find(|(_, members)| *members > 0) else { return false };
 
         let reason = group.resources.get(member_count).map(|next| format!("{} was not found running", next.id));
@@ -32,8 +32,9 @@ impl Planner<'_> {
     /// Assigns a group in maintenance to the node that had to stop it, once that node has rejoined (R-TAKE-10). Returns
     /// true if the group was assigned.
     pub(super) fn return_interrupted_group(&mut self, group: &GroupSpec) -> bool {
-        let is_available = |node: &&NodeName| self.view.alive.contains(*node) && !self.view.leaving.contains(*node);
-        let Some(node) = self.cluster_state.interrupted_owner(&group.id).filter(is_available).cloned() else {
+        let Some(node) =
+            self.cluster_state.interrupted_owner(&group.id).filter(|node| self.view.is_staying(node)).cloned()
+        else {
             return false;
         };
         let reason = "it was running there before the node lost contact".into();

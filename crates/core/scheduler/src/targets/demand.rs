@@ -54,8 +54,7 @@ impl PlacementContext<'_> {
     fn group_demands(&self, targets: &Targets) -> BTreeMap<GroupId, Demand> {
         let (state, mut engine) = (self.cluster_state, self.base_engine());
         for (index, node) in state.node_order.iter().enumerate() {
-            let is_online =
-                state.is_admitted(node) && self.view.alive.contains(node) && !self.view.leaving.contains(node);
+            let is_online = state.is_admitted(node) && self.view.is_staying(node);
             if !is_online || state.model.is_witness(node) || state.overrides.standby.contains_key(node) {
                 continue;
             }

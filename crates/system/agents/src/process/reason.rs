@@ -5,7 +5,7 @@
 use super::{ProcessResult, Termination};
 use crate::operation::format_duration;
 use anyhow::{Result, bail};
-use hearth_types::output::{OUTPUT_SEPARATOR, extract_failure_reason, to_single_line};
+use hearth_types::output::{OUTPUT_SEPARATOR, extract_failure_reason, shorten_text, to_single_line};
 use std::time::Duration;
 
 /// The maximum number of characters of a program's output that a message quotes.
@@ -33,7 +33,7 @@ pub(crate) fn first_error(text: &str) -> Option<String> {
             || !has_log_level(line) && ERROR_PREFIXES.iter().any(has_prefix)
     };
     let line = text.lines().map(str::trim).find(is_error)?;
-    Some(to_single_line(strip_log_prefix(line)).chars().take(MAX_REASON_CHARS).collect())
+    Some(shorten_text(&to_single_line(strip_log_prefix(line)), MAX_REASON_CHARS))
 }
 
 /// Returns the errors that a program logged, or else its most relevant line. Usage text counts only if there is nothing else.
@@ -61,7 +61,7 @@ pub(crate) fn extract_reason(text: &str) -> String {
         true if relevant.is_empty() => lines.last().map(|line| strip_log_prefix(line).to_owned()).unwrap_or_default(),
         true => strip_log_prefix(&extract_failure_reason(&relevant.join("\n"))).to_owned(),
     };
-    to_single_line(&joined).chars().take(MAX_REASON_CHARS).collect()
+    shorten_text(&to_single_line(&joined), MAX_REASON_CHARS)
 }
 
 /// Returns true if a line begins with a timestamp followed by `level`.

@@ -2,6 +2,7 @@
 
 use super::file::CallingConvention;
 use crate::process::{ProcessResult, Termination};
+use hearth_types::output::shorten_text;
 
 /// The exit code of an OCF monitor for a resource that is not running.
 pub(super) const OCF_NOT_RUNNING: i32 = 7;
@@ -67,7 +68,7 @@ impl StatusResponse {
                     && !output.lines().any(is_missing_command)));
 
         let text = finished.output.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
-        StatusResponse { verdict, is_explicit, text: text.chars().take(MAX_QUOTED_CHARS).collect() }
+        StatusResponse { verdict, is_explicit, text: shorten_text(text, MAX_QUOTED_CHARS) }
     }
 
     /// Returns true if Heartbeat would not have started the service after this result.

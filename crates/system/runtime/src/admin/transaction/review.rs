@@ -11,7 +11,7 @@ use crate::admin::versions::referenced::attach_unedited_copies;
 use crate::admin::versions::variants::ClusterFiles;
 use hearth_api::{ChangeError, ChangeFlags, ChangeReview, ConfigFiles, FileCheck};
 use hearth_config::{Config, config_digests};
-use hearth_types::output::to_single_line;
+use hearth_types::output::{shorten_text, to_single_line};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,7 +92,7 @@ fn describe_change(
         copies,
         has_changes,
     };
-    let comment = to_single_line(&comment.unwrap_or(names)).chars().take(MAX_COMMENT_CHARS).collect();
+    let comment = shorten_text(&to_single_line(&comment.unwrap_or(names)), MAX_COMMENT_CHARS);
     Ok(ReviewedChange { review, config, comment, current_node, transition: None, may_revert: false })
 }
 
