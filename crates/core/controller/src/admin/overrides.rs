@@ -117,10 +117,11 @@ fn last_anycast_instance(cluster: &Cluster, state: &ClusterState, node: &NodeNam
         .find(|ip| state.node_order.iter().filter(|other| serves(*ip, other)).eq([node]))
 }
 
-/// Returns why a group that is running on `node` would stop, because a fault keeps every other node from running it.
+/// Returns why a group that is running or starting on `node` would stop, because a fault keeps every other node from running it.
 fn describe_stranded_group(dc: &Dc, cluster: &Cluster, state: &ClusterState, node: &NodeName) -> Option<String> {
     let stranded = hearth_forecast::groups_stranded_without(state, &dc.live_view(cluster), node);
-    let (group, risk) = stranded.into_iter().find(|(group, _)| state.is_running(group))?;
+    let guarded: BTreeSet<&GroupId> = guarded_groups(cluster, state, node).map(|group| &group.id).collect();
+    let (group, risk) = stranded.into_iter().find(|(group, _)| guarded.contains(&group.id))?;
     Some(format!("{} would stop: {risk}", cluster.config().group_label(&group.id)))
 }
 

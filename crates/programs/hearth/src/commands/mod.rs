@@ -121,16 +121,15 @@ pub(crate) fn stop_daemon(socket: &Path, options: &StopOptions) -> Result<Exit, 
     run_command(socket, &request, Duration::from_secs(options.timeout))
 }
 
-/// Asks for confirmation if this node is running a group, and no other node is in service and ready.
+/// Asks for confirmation if this node is running or starting a group, and no other node is in service and ready.
 fn confirm_last_node(socket: &Path) -> Result<(), CliError> {
     let Ok(status) = crate::status::fetch_status(socket, RESPONSE_TIMEOUT) else { return Ok(()) };
     let can_serve = |node: &NodeView| {
         !node.local && node.online && !node.standby && !node.witness && status.is_node_ready(&node.name)
     };
-    let running = status
-        .groups
-        .iter()
-        .find(|group| group.state == RunState::Started && group.node.as_ref() == Some(&status.local));
+    let running = status.groups.iter().find(|group| {
+        matches!(group.state, RunState::Started | RunState::Starting) && group.node.as_ref() == Some(&status.local)
+    });
     let Some(group) = running.filter(|_| !status.nodes.iter().any(can_serve)) else { return Ok(()) };
 
     write_stdout(&format!("No other node is ready to take over, so {} may stay down.\n", sanitize(group.label())))?;

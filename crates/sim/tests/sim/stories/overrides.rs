@@ -296,3 +296,15 @@ fn a_refused_move_names_the_failure_that_holds_the_group() {
     let request = Request::Move { name: Some("web".into()), from: None, to: Some("b".into()), wait: true };
     assert_reply(&mut cluster, request, "Refused", "until `hearth clear web`");
 }
+
+/// Harm: after a failed move, a drain stops the group again while it is starting on its only usable node.
+#[test]
+fn a_drain_is_refused_while_a_stranded_group_is_starting() {
+    let mut cluster = start_pair();
+    cluster.set_agent_fault(B, "web", Some(AgentFault::FailStart));
+    cluster.set_agent_fault(A, "web", Some(AgentFault::Slow));
+    let request = Request::Move { name: Some("web".into()), from: None, to: Some("b".into()), wait: true };
+    assert_reply(&mut cluster, request, "Failed", "was not moved");
+    assert!(!cluster.is_running(A, "web"));
+    assert_reply(&mut cluster, standby_request("a", true), "Refused", "would stop");
+}
