@@ -443,7 +443,11 @@ fn member_that_is_added_in_maintenance_starts_when_it_ends() {
     run_hearth(&testbed, "a", &["owns", "shop"], 0);
 
     run_hearth(&testbed, "a", &["maintenance", "off"], 0);
-    testbed.wait_for_status("b", "all run", |status| status.resources.iter().all(|member| member.state == "started"));
+    for node in ["a", "b"] {
+        let status =
+            testbed.wait_for_status(node, "all run", |status| status.resources.iter().all(|it| it.state == "started"));
+        assert_eq!(status.availability[0].outages, []);
+    }
 }
 
 /// Harm: a second rollback restores the change that the first one has undone, or skips a change that a reload made.

@@ -33,7 +33,7 @@ pub(super) struct GroupHistory {
     /// The time of the last observation before this node was off or frozen, until it has seen the group again.
     #[serde(skip)]
     pub unobserved_since_ms: Option<u64>,
-    /// The enabled members that the group had when this daemon last saw it running.
+    /// The members that were running when this daemon last saw the group running.
     #[serde(skip)]
     pub last_members: Members,
     /// True from the time at which a clone does not need this instance until it is running again.

@@ -294,9 +294,14 @@ impl Availability {
         let last_heartbeat_ms = |name: &String| last_heartbeat_ms(status, name);
         let (probing, previous_index) = (probing_groups(status), std::mem::replace(&mut self.applied, status.applied));
         let is_new = |incident: &&Incident| incident.ended_at.is_none_or(|index| index > previous_index);
-        let disabled: BTreeSet<&String> = status.resources.iter().filter(|it| it.disabled).map(|it| &it.id).collect();
-        let enabled_members =
-            |group: &GroupView| Members::new(group.resources.iter().filter(|id| !disabled.contains(id)), status);
+        let stopped: BTreeSet<&String> = status
+            .resources
+            .iter()
+            .filter(|it| it.disabled || it.state != RunState::Started)
+            .map(|it| &it.id)
+            .collect();
+        let running_members =
+            |group: &GroupView| Members::new(group.resources.iter().filter(|id| !stopped.contains(id)), status);
 
         for group in &status.groups {
             if group.health == Some(GroupHealth::Spare) {
@@ -306,7 +311,7 @@ impl Availability {
             let Some(location) = Location::of_group(group, &probing) else { continue };
             let Some(history) = self.groups.get_mut(&group.id) else {
                 if location != Location::Nowhere {
-                    self.groups.insert(group.id.clone(), GroupHistory::new(now_ms, location, enabled_members(group)));
+                    self.groups.insert(group.id.clone(), GroupHistory::new(now_ms, location, running_members(group)));
                     changed = true;
                 }
                 continue;
@@ -317,7 +322,7 @@ impl Availability {
             let (has_resumed, last_seen_ms) =
                 (unobserved_since_ms.is_some(), unobserved_since_ms.unwrap_or(last_seen_ms));
             if location != Location::Nowhere {
-                (history.last_members, history.is_spare) = (enabled_members(group), false);
+                (history.last_members, history.is_spare) = (running_members(group), false);
             } else if history.is_spare || history.is_only_growing(group, status) {
                 history.last_members.is_edited = true;
                 continue;

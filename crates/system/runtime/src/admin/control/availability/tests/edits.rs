@@ -48,22 +48,27 @@ fn rolling_back_an_edited_check_is_no_outage() {
 }
 
 #[test]
-fn starting_a_disabled_member_is_no_outage() {
-    let status = |hour, state, nginx| {
+fn starting_a_member_that_was_disabled_or_added_in_maintenance_is_no_outage() {
+    let status = |hour, state, nginx, disabled| {
         let mut status = status_at(hour, state, "web2");
         status.groups[0].resources = vec!["disk".into(), "nginx".into()];
         let member = |(id, state)| {
             let member =
                 serde_json::json!({ "id": id, "agent": "", "state": state, "group": "web", "may_be_active": [] });
-            hearth_api::ResourceView { disabled: state == "stopped", ..serde_json::from_value(member).unwrap() }
+            hearth_api::ResourceView {
+                disabled: disabled && state == "stopped",
+                ..serde_json::from_value(member).unwrap()
+            }
         };
         status.resources = [("disk", "started"), ("nginx", nginx)].map(member).into();
         status
     };
-    let mut availability = Availability::default();
-    for status in [status(0, "started", "stopped"), status(1, "starting", "starting"), status(2, "started", "started")]
-    {
-        availability.observe(&status);
+    for disabled in [true, false] {
+        let mut availability = Availability::default();
+        for (hour, state, nginx) in [(0, "started", "stopped"), (1, "starting", "starting"), (2, "started", "started")]
+        {
+            availability.observe(&status(hour, state, nginx, disabled));
+        }
+        assert_eq!(availability.views(START_MS + 3 * HOUR_MS)[0].outages, []);
     }
-    assert_eq!(availability.views(START_MS + 3 * HOUR_MS)[0].outages, []);
 }
