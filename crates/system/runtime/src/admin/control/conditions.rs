@@ -14,12 +14,16 @@ use std::time::Duration;
 const CONFIRM_AFTER: Duration = Duration::from_secs(10);
 
 /// A condition that currently holds.
+#[derive(Default)]
 struct ObservedCondition {
-    since: Timestamp,
+    /// The time since which it has held, or `None` while the status is inconclusive.
+    since: Option<Timestamp>,
     /// The time since which every finding has been [`ConditionFinding::Suspected`].
     suspected_since: Option<Timestamp>,
     /// True if the condition has lasted for [`CONFIRM_AFTER`].
     is_confirmed: bool,
+    /// True if it had lasted that long before the status was inconclusive, so that some node has reported it.
+    was_confirmed: bool,
     /// True if this node has sent the alert for the condition.
     is_alert_sent: bool,
 }
@@ -44,7 +48,7 @@ impl ConditionTracker {
     /// Returns true if a condition holds but has not lasted long enough yet, so an alert may become due without a
     /// status change.
     pub(super) fn has_unconfirmed(&self) -> bool {
-        self.0.values().any(|observed| !observed.is_confirmed)
+        self.0.values().any(|observed| observed.since.is_some() && !observed.is_confirmed)
     }
 
     /// Evaluates a status, and returns the alerts that this node should send.
@@ -54,18 +58,18 @@ impl ConditionTracker {
             // Each node sees its own heartbeat paths. Everything else is the same on all nodes, so only one reports it.
             let is_sender = matches!(condition, Condition::LinkDown(_)) || is_reporting_node(status);
             let mut send = |holds, text| alerts.push(Input::Condition { condition: condition.clone(), holds, text });
-            let new =
-                ObservedCondition { since: now, suspected_since: None, is_confirmed: false, is_alert_sent: false };
             let is_suspected = matches!(finding, ConditionFinding::Suspected(_));
             match (finding, before.remove(&condition)) {
                 (ConditionFinding::Pending, previous) => {
-                    self.0.insert(condition, ObservedCondition { suspected_since: None, ..previous.unwrap_or(new) });
+                    let previous = previous.unwrap_or_default();
+                    let since = previous.since.or(Some(now));
+                    self.0.insert(condition, ObservedCondition { since, suspected_since: None, ..previous });
                 }
                 (ConditionFinding::Holds(text) | ConditionFinding::Suspected(text), previous) => {
-                    let mut observed = previous.unwrap_or(new);
+                    let mut observed = previous.unwrap_or_default();
+                    let since = *observed.since.get_or_insert(now);
                     observed.suspected_since = observed.suspected_since.or(Some(now)).filter(|_| is_suspected);
-                    observed.is_confirmed |=
-                        now.since(observed.suspected_since.unwrap_or(observed.since)) >= CONFIRM_AFTER;
+                    observed.is_confirmed |= now.since(observed.suspected_since.unwrap_or(since)) >= CONFIRM_AFTER;
                     if observed.is_confirmed && is_sender && !std::mem::replace(&mut observed.is_alert_sent, true) {
                         send(true, text);
                     }
@@ -73,7 +77,7 @@ impl ConditionTracker {
                 }
                 // A node that has reported a condition while it was cut off also reports the end, of which the DC knows nothing.
                 (ConditionFinding::Cleared(text), Some(previous))
-                    if previous.is_alert_sent || (previous.is_confirmed && is_sender) =>
+                    if previous.is_alert_sent || ((previous.is_confirmed || previous.was_confirmed) && is_sender) =>
                 {
                     send(false, text)
                 }
@@ -81,7 +85,14 @@ impl ConditionTracker {
             }
         }
         // A condition on which the status is inconclusive has not ended, such as a dead path to a node that is now offline.
-        self.0.extend(before.into_iter().filter(|(_, observed)| observed.is_confirmed));
+        // What holds afterwards may have another cause, so it must last again.
+        for (condition, observed) in before.into_iter().filter(|(_, it)| it.is_confirmed || it.was_confirmed) {
+            let is_alert_sent = observed.is_alert_sent;
+            self.0.insert(
+                condition,
+                ObservedCondition { was_confirmed: true, is_alert_sent, ..ObservedCondition::default() },
+            );
+        }
         alerts
     }
 }
@@ -288,6 +299,19 @@ mod tests {
         assert_eq!(sent[1..], ["The heartbeat path eth1 works again on a."]);
         let sent_at_once = alert_texts(&[(0, &dead), (10, &dead), (20, &offline), (30, &repaired)]);
         assert_eq!(sent_at_once, sent);
+    }
+
+    /// Harm: a node that has just joined has no check results yet, and the new DC raises an alert for that.
+    #[test]
+    fn a_risk_must_last_again_after_a_node_was_offline() {
+        let (risky, ready) = (sample_status("ok", "up", Some("b has no result yet")), sample_status("ok", "up", None));
+        let follower = Status { dc: Some("b".into()), ..risky.clone() };
+        let mut offline = risky.clone();
+        offline.nodes[1].online = false;
+        let until =
+            |at, last| alert_texts(&[(0, &follower), (10, &follower), (20, &offline), (30, &risky), (at, last)]);
+        assert_eq!(until(31, &ready), ["The fault that would have prevented a failover has ended."]);
+        assert_eq!(until(40, &risky), ["shop would not survive the loss of a: b has no result yet."]);
     }
 
     #[test]
