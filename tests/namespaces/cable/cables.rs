@@ -50,6 +50,25 @@ fn a_node_that_was_cut_off_reports_the_failover() {
     testbed.wait_for_status("a", "reports the same failover", |status| status.last_failover == expected.last_failover);
 }
 
+/// Harm: the owner sees only the beginning of the outage, and lists the rest as a second, shorter one.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_node_that_was_cut_off_reports_the_same_outage_as_its_peer() {
+    let testbed = Testbed::start_with_group("ping 10.77.0.1\ncarrier_grace 300ms\n");
+    // The peer dates the outage from the last heartbeat, which is later than the loss of the first link.
+    let from = testbed.cluster.lab.pull_cables("a", &[Net::Service]).unwrap();
+    testbed.observe_for(ms(100));
+    testbed.cluster.lab.pull_cables("a", &[Net::Heartbeat]).unwrap();
+    testbed.wait_until_served_by("b", from);
+    let expected = testbed.wait_for_status("b", "reports the failover", |status| status.last_failover.is_some());
+    testbed.observe_for(2 * DEADTIME);
+
+    testbed.cluster.lab.reconnect_cables("a", &Net::ALL).unwrap();
+    testbed.wait_for_status("a", "reports the same outage", |status| {
+        status.availability.first().is_some_and(|group| group.outages == expected.availability[0].outages)
+    });
+}
+
 /// Harm: after a switch has rebooted, the status shows an older outage as the last one, or a fraction of the real one.
 #[test]
 #[ignore = "needs root: ./run test"]

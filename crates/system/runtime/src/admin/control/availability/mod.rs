@@ -179,6 +179,11 @@ fn probing_groups(status: &Status) -> BTreeSet<&str> {
     unknown.map(|resource| resource.group.as_str()).chain(unconfirmed).collect()
 }
 
+/// Returns the resources that are disabled or not running.
+fn stopped_resources(status: &Status) -> BTreeSet<&String> {
+    status.resources.iter().filter(|it| it.disabled || it.state != RunState::Started).map(|it| &it.id).collect()
+}
+
 /// Returns the time of a node's last heartbeat in milliseconds since 1970. Its groups count as running until then.
 fn last_heartbeat_ms(status: &Status, name: &str) -> u64 {
     let node = status.nodes.iter().find(|node| node.name == name);
@@ -294,12 +299,7 @@ impl Availability {
         let last_heartbeat_ms = |name: &String| last_heartbeat_ms(status, name);
         let (probing, previous_index) = (probing_groups(status), std::mem::replace(&mut self.applied, status.applied));
         let is_new = |incident: &&Incident| incident.ended_at.is_none_or(|index| index > previous_index);
-        let stopped: BTreeSet<&String> = status
-            .resources
-            .iter()
-            .filter(|it| it.disabled || it.state != RunState::Started)
-            .map(|it| &it.id)
-            .collect();
+        let stopped = stopped_resources(status);
         let running_members =
             |group: &GroupView| Members::new(group.resources.iter().filter(|id| !stopped.contains(id)), status);
 

@@ -107,6 +107,7 @@ impl Availability {
             let Some(history) = self.groups.get_mut(&attribute.name) else { continue };
             let from_ms = from_ms.max(history.since_ms);
             let is_missed = |outage: &Outage| outage.from_ms < to_ms && outage.to_ms.is_some_and(|end| end > from_ms);
+            let up_until_ms = history.last_seen_running_ms(from_ms);
 
             for outage in reported.iter().filter(|outage| is_missed(outage)) {
                 if history.reject_report(outage) || history.has_observed(outage, from_ms) {
@@ -114,14 +115,14 @@ impl Availability {
                 }
 
                 // The reporting node may have been off for longer than this one, which saw the group running until
-                // `from_ms`. Move the start of such an outage to that time.
+                // `up_until_ms`. Move the start of such an outage to that time.
                 let tolerance_ms = if outage.is_estimate() { 0 } else { START_TOLERANCE_MS };
-                let is_too_early = outage.from_ms.saturating_add(tolerance_ms) < from_ms;
-                let start = if is_too_early { from_ms } else { outage.from_ms };
+                let is_too_early = outage.from_ms.saturating_add(tolerance_ms) < up_until_ms;
+                let start = if is_too_early { up_until_ms } else { outage.from_ms };
 
                 // Keep an earlier outage that this node observed until its end, even if the missed one begins at the same moment.
                 let earlier = history.outages.iter().filter(|local| local.from_ms < start);
-                let last_end = earlier.filter_map(|local| local.to_ms).filter(|end| *end <= from_ms).max();
+                let last_end = earlier.filter_map(|local| local.to_ms).filter(|end| *end <= up_until_ms).max();
                 let earliest = last_end.map_or(0, |end| end.saturating_add(1));
                 let mut missed = Outage { from_ms: start.max(earliest), ..outage.clone() };
                 if is_too_early {
@@ -142,6 +143,15 @@ impl Availability {
 }
 
 impl GroupHistory {
+    /// Returns the time until which the group was running, if this node's observation was interrupted at `until_ms`. An outage
+    /// that was in progress then may have been closed at that time, because the node missed its end.
+    fn last_seen_running_ms(&self, until_ms: u64) -> u64 {
+        let was_in_progress = |outage: &&Outage| {
+            outage.is_incomplete && outage.from_ms <= until_ms && outage.to_ms.is_none_or(|end| end >= until_ms)
+        };
+        self.outages.iter().find(was_in_progress).map_or(until_ms, |outage| outage.from_ms)
+    }
+
     /// Returns true if a report concerns the outage that only this node has observed. Prepares one correction of a wrong report.
     fn reject_report(&mut self, reported: &Outage) -> bool {
         let own = self.outages.iter().find(|local| Some(local.from_ms) == self.own_outage_ms);
@@ -292,6 +302,16 @@ mod tests {
         assert_eq!(merge_report(vec![outage(5000, 5000)], outage(3400, 5700), 5000), [outage(3400, 5700)]);
     }
 
+    /// Harm: an unplugged node lists one outage as two, and shows the shorter part as the last outage.
+    #[test]
+    fn missed_outage_continues_the_one_that_was_in_progress() {
+        let outage = |from_ms, to_ms| Outage { from_ms, to_ms: Some(to_ms), ..Outage::default() };
+        let interrupted = Outage { is_incomplete: true, ..outage(100, 5500) };
+        for start in [50, 101, 2000] {
+            assert_eq!(merge_report(vec![interrupted.clone()], outage(start, 5900), 5500), [outage(start, 5900)]);
+        }
+    }
+
     /// Harm: the loss of the second node is blamed on the shutdown of the first, which the group had survived.
     #[test]
     fn outage_that_is_reported_too_early_loses_its_cause() {
@@ -304,7 +324,7 @@ mod tests {
         };
         let reported = outage(100, 9000, "a stopped", true);
         let merged = merge_report(vec![outage(5800, 5900, "b stopped", true)], reported.clone(), 5900);
-        assert_eq!(merged[1], outage(5901, 9000, "b stopped", true));
+        assert_eq!(merged, [outage(5800, 9000, "b stopped", true)]);
 
         let merged = merge_report(vec![outage(100, 1500, "a stopped", false)], reported, 1500);
         assert_eq!(merged, [outage(100, 1500, "a stopped", false), outage(1501, 9000, UNOBSERVED_CAUSE, true)]);
