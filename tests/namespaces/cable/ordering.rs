@@ -1,6 +1,7 @@
 //! Checks in the agent's own log that real daemons obey order constraints, reload parameters and leave unmanaged
 //! resources alone.
 
+use crate::apply::{edit_config, run_hearth};
 use crate::promoted::{start_all_with_agent, start_node_with_agent};
 use crate::testbed::{ECHO_PORT, Testbed};
 use hearth_lab::{ConfigFiles, wait_until};
@@ -240,6 +241,37 @@ fn restarts_and_commands_keep_the_order_across_nodes() {
     assert!(path_on(&testbed, "b", "volume.runs").exists());
     testbed.run_command("a", &["node", "online"]);
     expect(&RESTART_ACTIONS);
+}
+
+/// Harm: a correct change is reported as a failure, and the operator rolls it back.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn member_that_is_added_in_maintenance_mode_is_stopped_and_has_not_failed() {
+    let members = "primitive volume ocf:lab:logged\ngroup shop volume\nlocation home shop inf: a\n";
+    for setting in ["property maintenance-mode=true\n", "node a attributes maintenance=on\n"] {
+        let testbed = Testbed::new_pair(ConfigFiles { crm: Some(members.into()), ..ConfigFiles::default() }, ECHO_PORT);
+        let mut expect = action_checker(&testbed);
+        start_all_with_agent(&testbed, "logged", LOGGING_AGENT_SCRIPT);
+        expect(&["start volume"]);
+        testbed.wait_for_status("a", "the group is running", |status| status.health == "ok");
+
+        let apply = |from: &str, to: &str| {
+            edit_config(&testbed, "a", "resources.crm", |text| text.replace(from, to));
+            run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+        };
+        apply("location", &format!("{setting}location"));
+        apply("group shop volume", "primitive database ocf:lab:logged\ngroup shop volume database");
+        for node in ["a", "b"] {
+            testbed.wait_for_status(node, "the new member is stopped", |status| {
+                status.resources.iter().any(|member| member.id == "database" && member.state == "stopped")
+            });
+            let answer = run_hearth(&testbed, node, &["why", "shop"], 0);
+            assert!(answer.contains("shop is only partly running on a"), "{answer}");
+        }
+
+        apply(setting, "");
+        expect(&["start database"]);
+    }
 }
 
 /// Harm: the first daemon stops the database that Pacemaker has handed over.

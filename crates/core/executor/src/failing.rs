@@ -36,7 +36,8 @@ impl Executor {
             }
             LocalState::Stopped
                 if self.is_assigned_here(id)
-                    && (self.is_unmanaged(resource, true) || self.is_banned_by_check(resource)) =>
+                    && ((self.is_unmanaged(resource, true) && !self.is_in_maintenance(id))
+                        || self.is_banned_by_check(resource)) =>
             {
                 true
             }

@@ -13,7 +13,7 @@ use crate::resources::blocked_starts::{delayed_operation, start_blocker};
 use hearth_api::{Explanation, GroupView, PlacementCandidate, Reply, ResourceView, RunState};
 use hearth_cib::{Assignment, ClusterState, MemberState, ResourceState};
 use hearth_executor::LocalState;
-use hearth_model::graph::Management;
+use hearth_model::graph::{MAINTENANCE_ATTRIBUTE, Management};
 use hearth_scheduler::{Demand, GroupPlacement, Plan};
 use hearth_types::output::summarize_failure;
 use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
@@ -153,7 +153,9 @@ fn observed_state(
     // In maintenance, the DC assigns no further member.
     let is_paused = group.is_some_and(|group| cluster_state.maintenance_of(group).is_some())
         && cluster_state.active_flag(&spec.id, &node).is_none();
-    let will_start = wanted.is_some() && !is_paused && cluster.graph().management(spec) == Management::Managed;
+    let is_managed = cluster.graph().management(spec) == Management::Managed
+        && !cluster.graph().is_node_in_maintenance(&node, cluster_state.attribute(&node, MAINTENANCE_ATTRIBUTE));
+    let will_start = wanted.is_some() && !is_paused && is_managed;
 
     if node == *cluster.local() && !cluster.has_no_epoch() {
         let will_start = will_start && (cluster.has_quorum() || resources.executor().may_start());
@@ -320,7 +322,13 @@ impl ReportContext<'_> {
                 .unwrap_or_else(|| fallback_stop_reason(self.cluster, cluster_state, group, &state, placement))
         };
 
-        let state_text = if state == RunState::Failed { "has failed".to_owned() } else { format!("is {state}") };
+        let is_running =
+            |member| resource_state(self.resources, self.cluster, cluster_state, member).0 == RunState::Started;
+        let state_text = match state {
+            RunState::Failed => "has failed".to_owned(),
+            RunState::Stopped if group.resources.iter().any(is_running) => "is only partly running".to_owned(),
+            _ => format!("is {state}"),
+        };
         let label = self.cluster.config().group_label(&group.id);
         let answer = match (self.describe_unreachable_owner(cluster_state, group, label), assignment, &state) {
             (Some(text), _, _) => text,

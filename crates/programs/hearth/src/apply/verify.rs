@@ -64,6 +64,13 @@ impl<'a> ChangeObserver<'a> {
         !dead_links(status).is_subset(&dead_links(&self.status_before))
     }
 
+    /// Returns true if the members that `group` had before the change are running, and new ones are merely stopped.
+    fn has_only_new_members_stopped(&self, status: &Status, group: &GroupView) -> bool {
+        let is_new = |id: &String| self.status_before.resources.iter().all(|old| old.id != *id);
+        let mut stopped = status.group_members(group).filter(|member| member.state != RunState::Started);
+        group.state == RunState::Stopped && stopped.all(|member| member.disabled || is_new(&member.id))
+    }
+
     /// Waits until the cluster has kept or reverted the change. If `planned` is given, also waits for the planned
     /// groups and for the groups that were running before the change. All other groups are ignored.
     pub(crate) fn wait_for_outcome(
@@ -103,9 +110,13 @@ impl<'a> ChangeObserver<'a> {
                 return Ok(Err(present_summary(&status)));
             }
 
-            // A clone instance that has lost its node does not mean that the change has failed.
-            let is_failed = |group: &&GroupView| {
-                group.health == Some(GroupHealth::Failed) || (is_planned(group) && group.is_down())
+            // A clone instance that has lost its node does not mean that the change has failed, and neither does a new
+            // member that maintenance keeps stopped.
+            let is_failed = |group: &&GroupView| match is_planned(group) {
+                true => group.health == Some(GroupHealth::Failed) || group.is_down(),
+                false => {
+                    group.health == Some(GroupHealth::Failed) && !self.has_only_new_members_stopped(&status, group)
+                }
             };
             let failed = watched().filter(is_failed).max_by_key(|group| was_running(group));
             let Some(failed) = failed.filter(|_| awaits_plan) else { return Ok(Ok((present_summary(&status), None))) };
