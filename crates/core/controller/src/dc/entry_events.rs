@@ -40,6 +40,7 @@ impl Dc {
 
 fn report_entry(cx: &mut Context<'_>, entry: &Entry) {
     let (cluster, now) = (cx.cluster, cx.now);
+    let stays = matches!(entry, Entry::Assign { group, node, .. } if is_staying(cx, group, node));
     alert_applied_entry(&mut cx.fx.alerts, cluster, now, entry);
     let label = |group| cluster.config().group_label(group);
     let (severity, name, subject, text) = match entry {
@@ -90,8 +91,7 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry) {
             (Severity::Info, "node-clean", node.to_string(), text)
         }
         Entry::Assign { group, node, reason } | Entry::Migrate { group, node, reason } => {
-            let is_live = matches!(entry, Entry::Migrate { .. });
-            return report_assignment(cx.fx, now, (group, label(group), node), reason, is_live);
+            return report_assignment(cx.fx, now, (group, label(group), node), reason, (entry, stays));
         }
         Entry::Unassign { group, reason } => {
             let reason = hearth_scheduler::reason::render_reason(reason, |_| false);
@@ -287,17 +287,27 @@ fn groups_configured_event(groups: usize) -> (Severity, &'static str, String, St
     (Severity::Info, "configured", "record".to_owned(), text)
 }
 
+/// Returns true if an assignment to `node` only adds members to those that are running there. It repeats the reason for the
+/// group's placement, which may be days old.
+fn is_staying(cx: &Context<'_>, group: &GroupId, node: &NodeName) -> bool {
+    let Some(state) = cx.cluster.cluster_state() else { return false };
+    let mut members = state.model.group(group).into_iter().flat_map(|group| &group.resources);
+    cx.fx.alerts.history.last_owners.get(group).is_some_and(|(owner, _)| owner == node)
+        && members.any(|member| state.is_started(&member.id, node))
+}
+
 fn report_assignment(
     fx: &mut Effects,
     now: Timestamp,
     (group, label, node): (&GroupId, &str, &NodeName),
     reason: &str,
-    is_live: bool,
+    (entry, stays): (&Entry, bool),
 ) {
     let reason = hearth_scheduler::reason::render_reason(reason, |_| false);
-    let text = match is_live {
-        true => format!("{label} will move to {node} by live migration: {reason}."),
-        false => format!("{label} will run on {node}: {reason}."),
+    let text = match entry {
+        Entry::Migrate { .. } => format!("{label} will move to {node} by live migration: {reason}."),
+        _ if stays => format!("{label} stays on {node}."),
+        _ => format!("{label} will run on {node}: {reason}."),
     };
     fx.events.note(now, Severity::Info, "group-assigned", group, text);
     let after_fault = fx.alerts.history.incidents.ongoing(group).is_some_and(Incident::is_failover);

@@ -39,7 +39,8 @@ pub(super) fn latest_event<'a>(
     let is_repeated = |event: &Event| {
         let placements = group_events()
             .filter(|earlier| earlier.id < event.id && is_one_of(earlier, &["group-assigned", "group-unassigned"]));
-        event.name == "group-assigned" && placements.take(1).any(|previous| previous.text == event.text)
+        let mut pairs = placements.take(1).filter_map(|old| old.assignment.as_ref().zip(event.assignment.as_ref()));
+        pairs.any(|(old, new)| old.node == new.node && old.reason == new.reason)
     };
 
     let latest = group_events()
