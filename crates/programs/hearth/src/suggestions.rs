@@ -69,7 +69,7 @@ const ADVICE_BY_KEYWORDS: &[(&[&str], &str)] = &[
     (&["node", "delete"], "`hearth node remove {}`"),
     (&["cluster", "node", "remove"], "`hearth node remove {}`"),
     (&["cluster", "node", "add"], "`hearth node add {}`"),
-    (&["node"], "`hearth status`"),
+    (&["node"], "`hearth status` to see the nodes; `hearth help node` lists the commands that act on them"),
     (&["stonith", "confirm"], "`hearth node confirm-off {}`"),
     (&["stonith", "fence"], "`hearth fence {}`"),
     (&["stonith", "history"], "`hearth status`, under Fence History"),
