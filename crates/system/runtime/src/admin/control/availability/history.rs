@@ -274,7 +274,8 @@ impl GroupHistory {
         *outage != before
     }
 
-    pub(super) fn view(&self, group: &str, now_ms: u64) -> AvailabilityView {
+    /// Returns the figures of the group. Unless this node `is_observing` the cluster, an outage in progress may have ended.
+    pub(super) fn view(&self, group: &str, now_ms: u64, is_observing: bool) -> AvailabilityView {
         let uptime_ratio = |days: u64| {
             let from_ms = now_ms.saturating_sub(days * DAY_MS).max(self.since_ms);
             let down_ms: u64 = self.outages.iter().map(|outage| outage.overlap_ms(from_ms, now_ms)).sum();
@@ -286,9 +287,11 @@ impl GroupHistory {
             from_ms: outage.from_ms,
             took_ms: outage.to_ms.map(|to| to.saturating_sub(outage.from_ms)),
             cause: match outage.cause.as_str() {
-                UNOBSERVED_CAUSE => format!("{UNOBSERVED_CAUSE}, so the duration is an estimate"),
-                cause if outage.is_incomplete => {
-                    format!("{cause}; this node missed a part of what happened, so the duration is an estimate")
+                UNOBSERVED_CAUSE => format!("{UNOBSERVED_CAUSE}, so the start and the duration are estimates"),
+                cause if outage.is_incomplete || (outage.to_ms.is_none() && !is_observing) => {
+                    format!(
+                        "{cause}; this node missed a part of what happened, so the times and the cause are uncertain"
+                    )
                 }
                 cause => cause.to_owned(),
             },

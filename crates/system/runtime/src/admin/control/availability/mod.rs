@@ -401,7 +401,7 @@ impl Availability {
 
     /// Returns the availability figures of all groups.
     pub(crate) fn views(&self, now_ms: u64) -> Vec<AvailabilityView> {
-        self.groups.iter().map(|(group, history)| history.view(group, now_ms)).collect()
+        self.groups.iter().map(|(group, history)| history.view(group, now_ms, self.has_observed)).collect()
     }
 
     /// Serializes the history, with `now_ms` as the time of the last observation.

@@ -61,13 +61,17 @@ fn outage_keeps_its_duration_and_cause_across_a_restart() {
     assert!(!availability.observe(&status_at(0, "starting", "web1")), "nothing is counted before the group first runs");
     assert!(availability.observe(&status_at(0, "started", "web1")));
     assert!(availability.observe(&status_at(9, "blocked", "web1")));
+    let is_uncertain = |it: &Availability| it.views(START_MS + 9 * HOUR_MS)[0].outages[0].cause.ends_with("uncertain");
+    assert!(!is_uncertain(&availability));
     let mut availability = after_restart(availability, 9);
+    assert!(is_uncertain(&availability), "the outage may have ended while this node was off");
     availability.observe(&status_at(9, "starting", "web2"));
     assert!(availability.observe(&status_at(10, "started", "web2")));
     let view = &availability.views(START_MS + 100 * HOUR_MS)[0];
     let took = HOUR_MS + 60_000;
     let cause =
-        "web1 stopped responding; this node missed a part of what happened, so the duration is an estimate".into();
+        "web1 stopped responding; this node missed a part of what happened, so the times and the cause are uncertain"
+            .into();
     let outage = OutageView { from_ms: START_MS + 10 * HOUR_MS - took, took_ms: Some(took), cause, failover: None };
     assert_eq!(view.outages, [outage]);
     assert_eq!((view.day, view.month), (1.0, 1.0 - took as f64 / (100 * HOUR_MS) as f64));
@@ -303,7 +307,7 @@ fn group_that_is_down_after_a_restart_was_down_since_the_last_observation() {
     availability.observe(&status_at(3, "starting", "web1"));
     availability.observe(&status_at(4, "started", "web1"));
     assert_eq!(availability.views(START_MS + 4 * HOUR_MS)[0].year, 0.25);
-    assert!(availability.views(START_MS + 4 * HOUR_MS)[0].outages[0].cause.ends_with("is an estimate"));
+    assert!(availability.views(START_MS + 4 * HOUR_MS)[0].outages[0].cause.ends_with("are estimates"));
     // Another node was running the group while this one was off.
     let mut availability = after_restart(availability, 4);
     availability.observe(&status_at(12, "started", "web2"));
