@@ -76,7 +76,7 @@ fn a_backup_that_does_not_reach_the_service_network_is_not_ready() {
     let testbed = start_pair("app", "");
     assert_command(&testbed, "drill --dry-run", 0, "its interface reaches the owner");
     testbed.cluster.lab.drop_packets("b", &[Net::Service], &[Direction::In, Direction::Out]).unwrap();
-    assert_command(&testbed, "drill --dry-run", 1, "10.77.0.50 does not answer on eth0");
+    assert_command(&testbed, "drill --dry-run", 1, "10.77.0.50 did not answer on eth0");
 }
 
 #[test]

@@ -100,7 +100,7 @@ impl Round<'_> {
         let probe = || match is_neighbour_answering(network, link, ip) {
             Ok(true) => Ok(()),
             Ok(false) => Err(ReadinessError::Failed(format!(
-                "{ip} does not answer on {name}, so one of the nodes is cut off from that network"
+                "{ip} did not answer on {name} at the last test, so one of the nodes was cut off from that network"
             ))),
             Err(error) => Err(ReadinessError::NotTested(format!("{name} cannot be probed: {error}"))),
         };
