@@ -203,5 +203,6 @@ fn a_new_member_does_not_report_an_old_failure_as_current() {
     cluster.run(ms(3000));
 
     let (_, event) = cluster.events(B).rfind(|(_, event)| event.name == "group-assigned").unwrap();
-    assert_eq!(event.text, "10.0.0.50 will run on b: a was down.");
+    assert_eq!(event.text, "10.0.0.50 stays on b.");
+    assert_eq!(event.assignment.as_ref().unwrap().reason, "a was down");
 }
