@@ -1,15 +1,16 @@
 //! Tests of the checkers: each must detect a mutant that breaks its rule, within a given number of seeds.
 
 use crate::seed_search::{find_failing_seeds, search_seeds_in_parallel};
-use hearth_sim::Mutant;
+use hearth_sim::layout::{Layout, address, group, ms};
 use hearth_sim::swarm::{draw_sparse, draw_without_features};
+use hearth_sim::{Act, Mutant, Simulator};
 
 /// The mutants that need three or more nodes, because they make a voter forget its state or break the timed proof that
 /// a lease has expired.
 const THREE_NODE_MUTANTS: [Mutant; 3] = [Mutant::IgnoresWriteCounters, Mutant::WatchdogIsLate, Mutant::ForgetsLastPet];
 
 /// The mutants that are detected soonest in a pair, where only the timing of the two nodes prevents two owners.
-const PAIR_MUTANTS: [Mutant; 3] = [Mutant::ClockStops, Mutant::ClockDrifts, Mutant::FencesWithoutToken];
+const PAIR_MUTANTS: [Mutant; 2] = [Mutant::ClockDrifts, Mutant::FencesWithoutToken];
 
 /// The number of seeds in which a mutant must be detected.
 const MAX_SEEDS: u64 = 300;
@@ -18,12 +19,11 @@ const MAX_SEEDS: u64 = 300;
 const BATCH_SIZE: u64 = 8;
 
 /// Each mutant, the checker that must detect it, and the first seed to try. Earlier seeds do not detect the mutant.
-const MUTANT_CASES: [(Mutant, &str, u64); 35] = [
+const MUTANT_CASES: [(Mutant, &str, u64); 34] = [
     (Mutant::GateFailsOpen, "one owner", 64),
     (Mutant::StopLies, "one owner", 0),
     (Mutant::ProbesReportStopped, "one owner", 0),
     (Mutant::ProbesReportRunning, "order", 0),
-    (Mutant::ClockStops, "one owner", 2000),
     (Mutant::ClockDrifts, "one owner", 312),
     (Mutant::VisibleBeforeDurable, "agreement", 456),
     (Mutant::StaleLease, "one owner", 16),
@@ -89,6 +89,26 @@ fn the_checkers_detect_every_mutant() {
         }
     }
     assert!(missed.is_empty(), "{}", missed.join("\n"));
+}
+
+/// Only the clock tells a thawed owner that its lease has ended if it neither receives heartbeats nor can probe for its address.
+/// Random faults rarely combine these conditions.
+#[test]
+fn a_clock_that_stops_during_a_freeze_causes_two_owners() {
+    let has_two_owners = |seed, mutant| {
+        let mut layout = Layout::new(3);
+        layout.variants = vec![vec![group(&["a"], vec![address("10.0.0.50")])]];
+        let mut world = Simulator::with_healthy_cluster(layout, seed, mutant);
+        world.act(&Act::Freeze(0));
+        world.act(&Act::Split(vec![0]));
+        world.run(ms(1500));
+        world.act(&Act::Thaw(0));
+        world.run(ms(1000));
+        world.violations.iter().any(|violation| violation.checker == "one owner")
+    };
+    for seed in 0..BATCH_SIZE {
+        assert_eq!([None, Some(Mutant::ClockStops)].map(|it| has_two_owners(seed, it)), [false, true], "seed {seed}");
+    }
 }
 
 #[test]
