@@ -35,7 +35,7 @@ impl Dc {
             return;
         }
         if !is_first {
-            let text = "haresources has changed and is the same on all nodes, so it is being applied.";
+            let text = "All nodes have loaded the same configuration, so it is being applied.";
             cx.fx.events.record_cause(cx.now, Severity::Info, "files-taken", "record", text.to_owned());
         }
         cx.cluster.propose(entry);
