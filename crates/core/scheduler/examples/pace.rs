@@ -67,10 +67,24 @@ fn plan_and_commit(scenario: &mut Scenario) -> Duration {
     elapsed
 }
 
+/// Completes all starts and stops, until the planner has nothing more to do.
+fn converge(scenario: &mut Scenario) {
+    scenario.apply("settle");
+    while !plan(&scenario.cluster_state, &scenario.view).actions.is_empty() {
+        plan_and_commit(scenario);
+        scenario.apply("settle");
+    }
+    plan_and_commit(scenario);
+}
+
 /// Returns the planning time after a resource report of this kind.
 fn time_after_report(scenario: &mut Scenario, kind: &str) -> Duration {
     shortest_duration(|i| {
         let resource = format!("r{}", i * 5);
+        // An earlier failure may have displaced this resource too.
+        if !scenario.cluster_state.assignments.contains_key(&resource.as_str().into()) {
+            converge(scenario);
+        }
         let owner = scenario.cluster_state.assignments[&resource.as_str().into()].node.to_string();
         scenario.apply(&format!("report {owner} {resource} {kind}"));
         let elapsed = plan_and_commit(scenario);
@@ -93,11 +107,7 @@ fn main() {
             start.elapsed()
         });
 
-        while !plan(&scenario.cluster_state, &scenario.view).actions.is_empty() {
-            plan_and_commit(&mut scenario);
-            scenario.apply("settle");
-        }
-        plan_and_commit(&mut scenario);
+        converge(&mut scenario);
 
         let explained = shortest_duration(|_| {
             let start = Instant::now();
