@@ -1,7 +1,7 @@
 //! The facts about one resource on one node, from which the actions are derived.
 
 use hearth_cib::{ActionForecast, ClusterState, Migration, ResourceState};
-use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
+use hearth_model::graph::Graph;
 use hearth_types::{AssignmentId, FailurePolicy, MultipleActive, NodeName, OnFail, ResourceSpec};
 
 /// The current activity of an instance.
@@ -198,8 +198,7 @@ impl Instance {
 
 /// Returns true if `node` may start and stop a resource.
 fn is_managed(state: &ClusterState, graph: &Graph, spec: &ResourceSpec, node: &NodeName) -> bool {
-    graph.management(spec) == Management::Managed
-        && !graph.is_node_in_maintenance(node, state.attribute(node, MAINTENANCE_ATTRIBUTE))
+    state.crm_manages(graph, spec, node)
         && state.model.resource(&spec.id).is_none_or(|(group, _)| state.maintenance_of(&group.id).is_none())
         && state.overrides.duplicates_of(&spec.id, MultipleActive::Block).is_none()
 }

@@ -2,7 +2,8 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
-use hearth_types::{GroupId, Incarnation, NodeName, OpAction, ResourceId};
+use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
+use hearth_types::{GroupId, Incarnation, NodeName, OpAction, ResourceId, ResourceSpec};
 use serde::{Deserialize, Serialize};
 
 use crate::{Capability, ChangeKind, ClusterState, IndexedModel, Rejection};
@@ -82,6 +83,16 @@ impl ClusterState {
                 self.maintenance.request_for_group(group).filter(|_| self.maintenance.unplaced_groups.contains(group))
             }
         }
+    }
+
+    /// Returns true if a node has the attribute `maintenance`, in `graph` or in the cluster state.
+    pub fn has_maintenance_attribute(&self, graph: &Graph, node: &NodeName) -> bool {
+        graph.is_node_in_maintenance(node, self.attribute(node, MAINTENANCE_ATTRIBUTE))
+    }
+
+    /// Returns true if the crm settings let `node` start and stop a resource. Ignores `hearth maintenance`.
+    pub fn crm_manages(&self, graph: &Graph, spec: &ResourceSpec, node: &NodeName) -> bool {
+        graph.management(spec) == Management::Managed && !self.has_maintenance_attribute(graph, node)
     }
 
     /// Returns true if a member was added to a group that has a node and is in maintenance. It starts when the maintenance ends.

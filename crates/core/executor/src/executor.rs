@@ -433,8 +433,7 @@ impl Executor {
         }
 
         let has_new_graph = self.activate_graph(state);
-        let attribute = state.attribute(&self.local, hearth_model::graph::MAINTENANCE_ATTRIBUTE);
-        self.node_in_maintenance = self.graph.is_node_in_maintenance(&self.local, attribute);
+        self.node_in_maintenance = state.has_maintenance_attribute(&self.graph, &self.local);
         if !is_same_lineage || has_new_graph || !self.apply_incrementally(state) {
             self.cluster_state = Some(state.clone());
             self.update_specs(state);

@@ -2,7 +2,7 @@
 
 use crate::LiveView;
 use hearth_cib::ClusterState;
-use hearth_model::graph::{MAINTENANCE_ATTRIBUTE, Management};
+use hearth_model::graph::Management;
 use hearth_types::{GroupSpec, MultipleActive, NodeName, ResourceSpec};
 
 /// Returns the most restrictive management mode among a group's members and its node. `hearth maintenance` counts too.
@@ -19,5 +19,5 @@ pub(crate) fn management_mode(state: &ClusterState, view: &LiveView, group: &Gro
 
 /// Returns true if a node has the attribute `maintenance`, in resources.crm or in the cluster state.
 pub(crate) fn is_in_maintenance(state: &ClusterState, view: &LiveView, node: &NodeName) -> bool {
-    view.model.graph.is_node_in_maintenance(node, state.attribute(node, MAINTENANCE_ATTRIBUTE))
+    state.has_maintenance_attribute(&view.model.graph, node)
 }

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::effects::event::Severity;
 use hearth_cib::{ClusterState, PlacementKind, ResourceState};
-use hearth_model::graph::{MAINTENANCE_ATTRIBUTE, Management, Vertex};
+use hearth_model::graph::Vertex;
 use hearth_types::{GroupId, GroupSpec, Incarnation, NodeName, ResourceSpec, Timestamp};
 use hearth_wire::Heartbeat;
 use serde::{Deserialize, Serialize};
@@ -122,10 +122,8 @@ impl Cluster {
 
     /// Returns true if neither maintenance nor `is-managed=false` applies to a group on a node.
     pub(crate) fn is_managed_on(&self, state: &ClusterState, group: &GroupSpec, node: &NodeName) -> bool {
-        let graph = self.graph();
         state.maintenance_of(&group.id).is_none()
-            && !graph.is_node_in_maintenance(node, state.attribute(node, MAINTENANCE_ATTRIBUTE))
-            && group.resources.iter().all(|member| graph.management(member) == Management::Managed)
+            && group.resources.iter().all(|member| state.crm_manages(self.graph(), member, node))
     }
 
     /// Returns the next step towards adopting `group` on `node`. Returns `None` if the group is already adopted, was

@@ -5,7 +5,7 @@ use super::Cluster;
 use crate::cluster::unmanaged::UnmanagedReason;
 use hearth_cib::{ClusterState, Entry, MaintenanceSubject};
 use hearth_crm::AgreedGraph;
-use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
+use hearth_model::graph::{Graph, Management};
 use hearth_model::{CompiledModel, Rules};
 use hearth_types::{FailurePolicy, GroupSpec, MultipleActive};
 
@@ -97,7 +97,7 @@ impl Cluster {
         }
 
         if let Some(node) = state.assignments.get(&group.id).map(|assignment| &assignment.node)
-            && graph.is_node_in_maintenance(node, state.attribute(node, MAINTENANCE_ATTRIBUTE))
+            && state.has_maintenance_attribute(graph, node)
         {
             let remedy = format!("remove the attribute `maintenance` of {node}");
             return Some(UnmanagedReason { cause: format!("{node} is in maintenance"), remedy, is_monitored: false });

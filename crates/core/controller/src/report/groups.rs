@@ -13,7 +13,6 @@ use crate::resources::blocked_starts::{delayed_operation, start_blocker};
 use hearth_api::{Explanation, GroupView, PlacementCandidate, Reply, ResourceView, RunState};
 use hearth_cib::{Assignment, ClusterState, MemberState, ResourceState};
 use hearth_executor::LocalState;
-use hearth_model::graph::{MAINTENANCE_ATTRIBUTE, Management};
 use hearth_scheduler::{Demand, GroupPlacement, Plan};
 use hearth_types::output::summarize_failure;
 use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
@@ -153,9 +152,7 @@ fn observed_state(
     // In maintenance, the DC assigns no further member.
     let is_paused = group.is_some_and(|group| cluster_state.maintenance_of(group).is_some())
         && cluster_state.active_flag(&spec.id, &node).is_none();
-    let is_managed = cluster.graph().management(spec) == Management::Managed
-        && !cluster.graph().is_node_in_maintenance(&node, cluster_state.attribute(&node, MAINTENANCE_ATTRIBUTE));
-    let will_start = wanted.is_some() && !is_paused && is_managed;
+    let will_start = wanted.is_some() && !is_paused && cluster_state.crm_manages(cluster.graph(), spec, &node);
 
     if node == *cluster.local() && !cluster.has_no_epoch() {
         let will_start = will_start && (cluster.has_quorum() || resources.executor().may_start());

@@ -10,7 +10,7 @@ use core::time::Duration;
 use hearth_cib::{AttributeChange, AttributeOwner, ClusterState, Entry, Rejection, Report};
 use hearth_config::Config;
 use hearth_executor::{Executor, ExecutorInput, ExecutorOutput, Permissions, PlannerIntentions};
-use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
+use hearth_model::graph::Graph;
 use hearth_scheduler::{IncrementalPlanner, LiveView, promotion_score};
 use hearth_types::{
     Incarnation, Index, Instance, NodeName, OpAction, OpRequest, OpResult, ResourceId, ResourceSpec, Timestamp,
@@ -214,10 +214,8 @@ impl<'a> VirtualCluster<'a> {
     }
 
     fn configure(&mut self, config: &Config) -> Result<(), Rejection> {
-        let is_managed = |graph: &Graph, spec: &ResourceSpec, node: &NodeName| {
-            graph.management(spec) == Management::Managed
-                && !graph.is_node_in_maintenance(node, self.cluster_state.attribute(node, MAINTENANCE_ATTRIBUTE))
-        };
+        let is_managed =
+            |graph: &Graph, spec: &ResourceSpec, node: &NodeName| self.cluster_state.crm_manages(graph, spec, node);
         self.trace.resumes_management |= self.cluster_state.may_be_active.keys().any(|(id, node)| {
             let resumes =
                 |spec| !is_managed(&self.view.model.graph, spec, node) && is_managed(&config.model.graph, spec, node);
