@@ -34,7 +34,10 @@ impl Dc {
         if state.clone().apply(state.applied.next(), &entry).is_err() {
             return;
         }
-        if !is_first {
+        // A missing script switches the form of the digest, although the files are unchanged.
+        let is_unchanged = state.digest == hearth_config::config_digests(cx.cluster.config()).1
+            && !cx.cluster.has_different_node_list(state);
+        if !is_first && !is_unchanged {
             let text = "All nodes have loaded the same configuration, so it is being applied.";
             cx.fx.events.record_cause(cx.now, Severity::Info, "files-taken", "record", text.to_owned());
         }

@@ -82,3 +82,22 @@ fn the_location_of_a_script_does_not_make_the_files_differ() {
     assert_same_files(&cluster);
     assert!(cluster.is_running(C, "third") && operation_counts(&cluster) == before, "{before:?}\n{}", cluster.report());
 }
+
+/// Harm: in the middle of a failure, the timeline suggests that somebody has edited the files.
+#[test]
+fn a_missing_script_is_not_reported_as_a_change_of_the_files() {
+    let mut web = script("web");
+    web.class = AgentClass::Lsb;
+    let mut cluster = TestCluster::new(3, vec![group(&["a"], vec![web])]);
+    cluster.start_all();
+    cluster.run(ms(3000));
+    let count = |cluster: &TestCluster, name: &str| {
+        ALL_NODES.into_iter().flat_map(|node| cluster.events(node)).filter(|(_, event)| event.name == name).count()
+    };
+    let configured = count(&cluster, "configured");
+
+    set_installed(&mut cluster, B, "web", false);
+    cluster.run(ms(3000));
+    assert!(count(&cluster, "configured") > configured, "the digest has not been switched\n{}", cluster.report());
+    assert_eq!(count(&cluster, "files-taken"), 0, "{}", cluster.report());
+}
