@@ -40,7 +40,7 @@ impl Dc {
 
 fn report_entry(cx: &mut Context<'_>, entry: &Entry) {
     let (cluster, now) = (cx.cluster, cx.now);
-    let stays = matches!(entry, Entry::Assign { group, node, .. } if is_staying(cx, group, node));
+    let stays = matches!(entry, Entry::Assign { group, node, .. } if extends_running_group(cx, group, node));
     alert_applied_entry(&mut cx.fx.alerts, cluster, now, entry);
     let label = |group| cluster.config().group_label(group);
     let (severity, name, subject, text) = match entry {
@@ -216,7 +216,9 @@ fn report_connectivity(
     let text = match (unservable.first(), unservable.len()) {
         _ if *node == *cx.cluster.local() => return,
         (Some(first), 1) => format!("{node} reports that it cannot run {first}; see `hearth why {first}`."),
-        (Some(first), count) => format!("{node} cannot run {first} and {} more now.", count - 1),
+        (Some(first), count) => {
+            format!("{node} reports that it cannot run {first} and {} more; see `hearth why {first}`.", count - 1)
+        }
         (None, _) if reached < total => format!("{node} reaches {reached} of {total} ping nodes."),
         (None, _) => return,
     };
@@ -230,17 +232,19 @@ fn report_resource_event(cx: &mut Context<'_>, report: &hearth_cib::Report) {
         return;
     }
 
+    let is_unassigned =
+        || cx.cluster.cluster_state().is_some_and(|state| state.assignment_for(resource, node).is_none());
     let (severity, name, text) = match &report.kind {
+        // A node that rejoins reports a start from before its loss.
+        ReportKind::Started if is_unassigned() => {
+            (Severity::Info, "resource-started", format!("{resource} is running on {node}."))
+        }
         ReportKind::Started => (Severity::Info, "resource-started", format!("{resource} has started on {node}.")),
         ReportKind::Stopped => (Severity::Info, "resource-stopped", format!("{resource} has stopped on {node}.")),
         ReportKind::NotRunning | ReportKind::Unexpected { .. } => return,
         ReportKind::Outlook(_) => return,
         // The stop of an unassigned resource is not a restart.
-        ReportKind::Stale
-            if cx.cluster.cluster_state().is_some_and(|state| state.assignment_for(resource, node).is_none()) =>
-        {
-            return;
-        }
+        ReportKind::Stale if is_unassigned() => return,
         ReportKind::Stale => {
             (Severity::Info, "resource-restarting", format!("{resource} is being restarted on {node}."))
         }
@@ -289,7 +293,7 @@ fn groups_configured_event(groups: usize) -> (Severity, &'static str, String, St
 
 /// Returns true if an assignment to `node` only adds members to those that are running there. It repeats the reason for the
 /// group's placement, which may be days old.
-fn is_staying(cx: &Context<'_>, group: &GroupId, node: &NodeName) -> bool {
+fn extends_running_group(cx: &Context<'_>, group: &GroupId, node: &NodeName) -> bool {
     let Some(state) = cx.cluster.cluster_state() else { return false };
     let mut members = state.model.group(group).into_iter().flat_map(|group| &group.resources);
     cx.fx.alerts.history.last_owners.get(group).is_some_and(|(owner, _)| owner == node)
