@@ -90,6 +90,11 @@ async fn find_agent(
         if state.load_state == "loaded" || !state.is_down() {
             return Ok(Agent::Unit(service));
         }
+        let reason = match state.load_state.as_str() {
+            "not-found" => format!("there is no systemd unit {}", service.name),
+            other => format!("systemd cannot load {} ({other})", service.name),
+        };
+        return Ok(Agent::NoScript(anyhow::anyhow!("{reason}, and {error:#}")));
     }
     Ok(Agent::NoScript(error))
 }

@@ -99,6 +99,8 @@ async fn failure_of_a_unit_is_explained() {
         ),
         ("systemd:off", OpAction::Start, "off.service"),
         ("systemd:none", OpAction::Monitor, "there is no systemd unit none.service"),
+        ("none", OpAction::Start, "there is no systemd unit none.service, and there is no script none in "),
+        ("off", OpAction::Start, "systemd cannot load off.service (masked), and there is no script off in "),
         ("systemd:--all", OpAction::Stop, "`--all` is not the name of a systemd unit"),
     ] {
         fs::write(site.file("broken"), "").expect("a file");
