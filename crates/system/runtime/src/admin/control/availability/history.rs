@@ -293,6 +293,10 @@ impl GroupHistory {
                         "{cause}; this node missed a part of what happened, so the times and the cause are uncertain"
                     )
                 }
+                // A hung service fails its check only after two timeouts.
+                cause if cause.starts_with("check::") => format!(
+                    "{cause}; clients may have waited longer, because the time before that failure is not counted"
+                ),
                 cause => cause.to_owned(),
             },
             failover: outage.failover.clone(),

@@ -167,6 +167,22 @@ fn an_outage_names_its_cause_and_only_a_fault_makes_a_failover() {
     }
 }
 
+/// Harm: a service hangs for 11 s, and the status reports only the 600 ms of its restart.
+#[test]
+fn an_outage_that_a_check_has_found_may_have_begun_earlier() {
+    let (cause, _) = cause_and_failover(&[
+        healthy_status(0, "started", "web1"),
+        with_incident(
+            healthy_status(10, "stopping", "web1"),
+            IncidentKind::Fault,
+            "check::/bin/t failed on web1",
+            None,
+        ),
+        healthy_status(11, "started", "web1"),
+    ]);
+    assert!(cause.starts_with("check::/bin/t failed on web1; clients may have waited longer"), "{cause}");
+}
+
 /// Harm: a failure that was recovered just before is blamed for another outage.
 #[test]
 fn an_earlier_incident_is_not_the_cause() {
