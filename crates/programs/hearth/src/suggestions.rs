@@ -330,6 +330,7 @@ mod tests {
             ("logs", "`hearth timeline`"),
             ("failover web", "`hearth move web`"),
             ("nodes", "`hearth status`"),
+            ("node drian h1", "`hearth help node`"),
             ("explain web", "`hearth why web`"),
         ] {
             let words: Vec<String> = typed.split(' ').map(str::to_owned).collect();
