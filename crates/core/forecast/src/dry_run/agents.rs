@@ -44,9 +44,10 @@ pub(crate) struct ScriptedAgents {
 }
 
 impl ScriptedAgents {
-    /// Creates agents whose services are in the state that the node has last reported.
+    /// Creates agents whose services are in the state that the node has last reported. A service that is stopping
+    /// or restarting counts as stopped, because a node reports nothing more until it has started that service again.
     pub(crate) fn new(node: &NodeName, cluster_state: &ClusterState) -> ScriptedAgents {
-        let is_active = |state: &ResourceState| *state != ResourceState::Stopped;
+        let is_active = |state: &ResourceState| !matches!(state, ResourceState::Stopped | ResourceState::Stale);
         let active = cluster_state
             .resources_active_on(node)
             .filter(|id| cluster_state.states.get(&((*id).clone(), node.clone())).is_some_and(is_active));

@@ -13,7 +13,8 @@ use hearth_executor::{Executor, ExecutorInput, ExecutorOutput, Permissions, Plan
 use hearth_model::graph::Graph;
 use hearth_scheduler::{IncrementalPlanner, LiveView, promotion_score};
 use hearth_types::{
-    Incarnation, Index, Instance, NodeName, OpAction, OpRequest, OpResult, ResourceId, ResourceSpec, Timestamp,
+    Incarnation, Index, Instance, NodeName, OpAction, OpOutcome, OpRequest, OpResult, ResourceId, ResourceSpec,
+    Timestamp,
 };
 
 /// The duration of every operation.
@@ -406,6 +407,18 @@ impl<'a> VirtualCluster<'a> {
             for output in outputs {
                 match output {
                     ExecutorOutput::StartOp(request) => self.nodes[index].operations.push(request),
+                    ExecutorOutput::CancelOp(id) => {
+                        let is_start = |request: &mut OpRequest| request.id == id && request.action == OpAction::Start;
+                        let (outcome, duration) = (OpOutcome::Cancelled, Duration::ZERO);
+                        if self.nodes[index].operations.extract_if(.., is_start).next().is_some() {
+                            inputs.push_back(ExecutorInput::OpFinished(OpResult {
+                                id,
+                                outcome,
+                                duration,
+                                remark: None,
+                            }));
+                        }
+                    }
                     ExecutorOutput::Report(report) => self.submit_entry(&Entry::Report(Report {
                         node: node.clone(),
                         incarnation,

@@ -135,3 +135,45 @@ fn an_old_forced_stop_changes_no_plan() {
     let trace = dry_run(&initial, &[DryRunEvent::Configure(&config)], &|_, _| false).unwrap();
     assert_eq!(actions_after_event(&trace, 0), "start web a");
 }
+
+/// Harm: a mistyped member holds up its group, and the plan of the rollback omits the starts that restore the service.
+#[test]
+fn a_plan_starts_the_members_that_a_pending_start_has_held_up() {
+    // The start of a check is cancelled, but that of a service has to finish.
+    assert_eq!(rollback_plan("ocf:hearth:check params test=/bin/false"), "start web a, stop typo a, start mail a");
+    assert_eq!(rollback_plan("ocf:site:typo"), "start typo a, stop typo a, start web a, start mail a");
+}
+
+/// Returns the actions that follow the removal of a starting member with this agent, which later members are waiting for.
+fn rollback_plan(agent: &str) -> String {
+    let primitives = "primitive db ocf:site:db\nprimitive web ocf:site:web\nprimitive mail ocf:site:mail\n";
+    let good = parse_config(&format!("{primitives}group shop db web mail\n"));
+    let bad = parse_config(&format!("{primitives}primitive typo {agent}\ngroup shop db typo web mail\n"));
+
+    let mut initial = InitialState::empty(&good.cluster.nodes);
+    initial.view.model = bad.model.clone();
+    let state = &mut initial.cluster_state;
+    let mut entries =
+        vec![Entry::Configure { model: bad.resources.clone(), digest: 0, nodes: bad.cluster.nodes.clone() }];
+    entries.extend(["a", "b"].map(|node| Entry::Probed { node: node.into(), incarnation: Default::default() }));
+    entries.push(Entry::Assign { group: "shop".into(), node: "a".into(), reason: String::new() });
+    for entry in entries {
+        state.apply(state.applied.next(), &entry).unwrap();
+    }
+    for (number, (resource, kind)) in
+        (1..).zip([("db", ReportKind::Started), ("web", ReportKind::Stale), ("mail", ReportKind::Stale)])
+    {
+        let report = Report {
+            node: "a".into(),
+            incarnation: Default::default(),
+            number,
+            resource: resource.into(),
+            up_to_assignment: hearth_types::AssignmentId(state.applied.0),
+            kind,
+            wall_ms: None,
+        };
+        state.apply(state.applied.next(), &Entry::Report(report)).unwrap();
+    }
+
+    actions_after_event(&dry_run(&initial, &[DryRunEvent::Configure(&good)], &|_, _| false).unwrap(), 0)
+}
