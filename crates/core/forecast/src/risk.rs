@@ -138,8 +138,8 @@ impl Risk {
                 format!("Check the network of {node} and the `ping` lines of ha.cf.")
             }
             Risk::NoDiskLock { node } => format!("`hearth status` on {node} shows the error."),
-            Risk::StandbyObstacle { node, .. } | Risk::LastResort { node, .. } => {
-                return standby_remedy(state, group, node);
+            Risk::StandbyObstacle { node, text } | Risk::LastResort { node, text } => {
+                return standby_remedy(state, group, node, text);
             }
             Risk::Unready { .. } => "Fix the cause; `hearth drill --dry-run` repeats the tests.".into(),
             Risk::LastStartFailed { resource, .. } => format!("Fix the cause, then run `hearth clear {resource}`."),
@@ -149,8 +149,9 @@ impl Risk {
     }
 }
 
-/// Returns what makes a node available as a standby for a group again, if that is known.
-fn standby_remedy(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> Option<String> {
+/// Returns what makes a node available as a standby for a group again, if that is known. `obstacle` is the text that the
+/// remedy follows.
+fn standby_remedy(state: &ClusterState, group: &GroupSpec, node: &NodeName, obstacle: &str) -> Option<String> {
     if state.overrides.standby.contains_key(node) {
         return Some(format!("Run `hearth node online {node}` to bring it back."));
     }
@@ -160,16 +161,20 @@ fn standby_remedy(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> O
         return Some(format!("If this lasts, run `hearth status` on {node}: its state disk may be full or failing."));
     }
 
-    let failed = |action| group.resources.iter().find(|member| state.failure_count(&member.id, node, action) > 0);
-    if let Some(resource) = failed(OpAction::Start).or_else(|| failed(OpAction::Monitor)) {
-        return Some(format!("Fix the cause, then run `hearth clear {}`.", resource.id));
-    }
-
-    let unservable = |info: &hearth_cib::NodeState| {
-        group.resources.iter().find(|member| info.unservable_resources.contains(&member.id))
+    // Several members may have failed. The obstacle names the one that counts, before it quotes that member's message.
+    let words = format!("{} ", obstacle.replace(", ", " "));
+    let clear_failure = |action: OpAction| {
+        let failed = group.resources.iter().filter(|member| state.failure_count(&member.id, node, action) > 0);
+        let member = failed.min_by_key(|member| words.find(&format!(" {} ", member.id)).unwrap_or(usize::MAX))?;
+        Some(format!("Fix the cause, then run `hearth clear {}`.", member.id))
     };
-    Some(match state.nodes.get(node).and_then(unservable)?.address() {
-        None => format!("Install or unmask it there; `hearth check` on {node} shows the cause."),
-        Some(_) => format!("Check the cable and the switch port of {node}."),
-    })
+    let repair_node = || {
+        let unservable = &state.nodes.get(node)?.unservable_resources;
+        Some(match group.resources.iter().find(|member| unservable.contains(&member.id))?.address() {
+            None => format!("Install or unmask it there; `hearth check` on {node} shows the cause."),
+            Some(_) => format!("Check the cable and the switch port of {node}."),
+        })
+    };
+    // The planner looks for obstacles in this order.
+    clear_failure(OpAction::Start).or_else(repair_node).or_else(|| clear_failure(OpAction::Monitor))
 }

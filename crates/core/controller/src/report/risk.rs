@@ -184,7 +184,8 @@ fn describe_past_failures(failures: &[FailureView]) -> Option<String> {
     let (outcome, message) =
         message.strip_prefix("had to be forced: ").map_or(("failed", &**message), |rest| ("had to be forced", rest));
     let reason = Some(summarize_failure(message)).filter(|text| !text.is_empty()).map(|text| format!(" ({text})"));
-    let more = if failures.len() > 1 { format!(", one of {} failures", failures.len()) } else { String::new() };
+    let total: u64 = failures.iter().map(|failure| u64::from(failure.count)).sum();
+    let more = if failures.len() > 1 { format!(", one of {total} failures") } else { String::new() };
     Some(format!(
         "The {action} of {resource} {outcome} on {node}{}{more}. Fix the cause, then run `hearth clear {resource}`.",
         reason.unwrap_or_default()

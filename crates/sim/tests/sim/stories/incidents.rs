@@ -42,6 +42,21 @@ fn an_interruption_names_its_cause() {
     }
 }
 
+/// Harm: the status advises clearing a failure that excludes no node, and the warning remains.
+#[test]
+fn the_remedy_names_the_member_that_excludes_the_node() {
+    let groups = vec![group(&["a"], vec![address(IP), script("db"), script("web")])];
+    let mut cluster = TestCluster::with_layout(2, groups, |layout| layout.auto_failback = false).start_serving();
+    for resource in ["db", "web", "web", "web"] {
+        cluster.act(&Act::ResourceDies { node: A, resource: resource.into() });
+        cluster.wait_for(ms(20_000), "web has recovered", |cluster| !cluster.nodes_running("web").is_empty());
+        cluster.run(ms(5000));
+    }
+    let status = format!("{:?}", cluster.status(B));
+    assert!(status.contains("3 failures of web") && status.contains("`hearth clear web`"), "{status}");
+    assert!(!status.contains("`hearth clear db`"), "{status}");
+}
+
 #[test]
 fn a_failed_restart_completes_the_cause() {
     let mut cluster = serving_pair();
