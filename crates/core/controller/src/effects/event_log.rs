@@ -16,7 +16,7 @@ const MAX_CAUSE_CHAIN_LEN: usize = 64;
 const RESOURCE_EVENT_PREFIXES: [&str; 6] = ["resource-", "address-", "start-", "stop-", "monitor-", "probe-"];
 
 /// Failures and operator commands. Like external events, they can be the reason why a group moves.
-const ROOT_CAUSE_EVENTS: [&str; 8] = [
+const ROOT_CAUSE_EVENTS: [&str; 9] = [
     "node-hindered",
     "monitor-failed",
     "start-failed",
@@ -25,6 +25,7 @@ const ROOT_CAUSE_EVENTS: [&str; 8] = [
     "failback-requested",
     "resources-changed",
     "failures-cleared",
+    "version-applied",
 ];
 
 /// The steps from the death of a node to the release of its groups. Each step is caused by the previous one, and can be
@@ -246,7 +247,7 @@ mod tests {
         let text = String::new;
         log.record_cause(Timestamp::ZERO, Severity::Info, "node-appeared", "b", text());
         log.set_cause(None);
-        for (name, subject) in [("start-failed", "web"), ("move-requested", "record")] {
+        for (name, subject) in [("start-failed", "web"), ("move-requested", "record"), ("version-applied", "record")] {
             let fact = log.note(Timestamp::ZERO, Severity::Info, name, subject, text());
             log.note(Timestamp::ZERO, Severity::Info, "group-assigned", "10.0.0.50", text());
             let moved = log.take_unemitted().pop().expect("an event");
