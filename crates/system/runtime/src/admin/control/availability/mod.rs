@@ -184,9 +184,11 @@ fn stopped_resources(status: &Status) -> BTreeSet<&String> {
     status.resources.iter().filter(|it| it.disabled || it.state != RunState::Started).map(|it| &it.id).collect()
 }
 
-/// Returns the time of a node's last heartbeat in milliseconds since 1970. Its groups count as running until then.
-fn last_heartbeat_ms(status: &Status, name: &str) -> u64 {
-    let node = status.nodes.iter().find(|node| node.name == name);
+/// Returns the time until which a group was running on a node, in milliseconds since 1970. That is the node's last heartbeat,
+/// unless the node is online and an incident of this `kind` has stopped the group on purpose.
+fn ran_until_ms(status: &Status, name: &str, kind: IncidentKind) -> u64 {
+    let is_deliberate = matches!(kind, IncidentKind::Planned | IncidentKind::Decision);
+    let node = status.nodes.iter().find(|node| node.name == name).filter(|node| !(node.online && is_deliberate));
     status.wall_ms.saturating_sub(node.and_then(|node| node.heard_ms).unwrap_or(0))
 }
 
@@ -296,7 +298,6 @@ impl Availability {
             history.unobserved_since_ms.get_or_insert(last_seen_ms);
         }
         let is_any_node_offline = status.nodes.iter().any(|node| !node.online);
-        let last_heartbeat_ms = |name: &String| last_heartbeat_ms(status, name);
         let (probing, previous_index) = (probing_groups(status), std::mem::replace(&mut self.applied, status.applied));
         let is_new = |incident: &&Incident| incident.ended_at.is_none_or(|index| index > previous_index);
         let stopped = stopped_resources(status);
@@ -356,12 +357,14 @@ impl Availability {
                 (None, Location::Nowhere) => Some((last_seen_ms, None)),
                 // Both sides of a split were running the group, so there was no outage.
                 (Some(Location::Node(old)), Location::Node(_))
-                    if last_heartbeat_ms(&old) == now_ms && kind == IncidentKind::Unknown =>
+                    if ran_until_ms(status, &old, kind) == now_ms && kind == IncidentKind::Unknown =>
                 {
                     None
                 }
-                (Some(Location::Node(old)), Location::Node(_)) => Some((last_heartbeat_ms(&old), Some(now_ms))),
-                (Some(Location::Node(old)), Location::Nowhere) => Some((last_heartbeat_ms(&old), None)),
+                (Some(Location::Node(old)), Location::Node(_)) => {
+                    Some((ran_until_ms(status, &old, kind), Some(now_ms)))
+                }
+                (Some(Location::Node(old)), Location::Nowhere) => Some((ran_until_ms(status, &old, kind), None)),
                 (Some(Location::Nowhere), _) => Some((now_ms, Some(now_ms))),
             };
 

@@ -98,6 +98,16 @@ fn failover_counts_as_an_outage_since_the_last_heartbeat() {
     assert_eq!(availability.views(START_MS + HOUR_MS)[0].outages[0].took_ms, Some(60_000));
 }
 
+/// Harm: the new owner adds up to one `keepalive` to each planned move.
+#[test]
+fn planned_move_counts_from_the_stop() {
+    let mut availability = Availability::default();
+    for (second, state, node) in [(0, "started", "web1"), (1, "stopping", "web1"), (2, "started", "web2")] {
+        availability.observe(&with_incident(healthy_status(second, state, node), IncidentKind::Planned, "move", None));
+    }
+    assert_eq!(availability.views(START_MS + HOUR_MS)[0].outages[0].took_ms, Some(1000));
+}
+
 /// Harm: the side that stops after a split lists an outage that no client noticed, with the reason of an older move.
 #[test]
 fn group_that_was_always_running_has_no_outage() {
