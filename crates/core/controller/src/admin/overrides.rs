@@ -272,7 +272,8 @@ pub(crate) fn override_request(
     let request = requests.next_request(cluster);
     let description = change.to_string();
     let entry = Entry::Override { request: request.clone(), change: change.clone(), by: requester.to_owned() };
-    let goal = CommandGoal::Overridden { change, checked: None, undo: may_undo.then_some(Undo::OnFailure) };
+    let goal =
+        CommandGoal::Overridden { change, began: None, checked: None, undo: may_undo.then_some(Undo::OnFailure) };
     Ok(CommandProposal { groups, wait, ..CommandProposal::new(request, entry, goal) }.with_event(
         "record",
         description,

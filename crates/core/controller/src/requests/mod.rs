@@ -73,9 +73,11 @@ pub(crate) enum CommandGoal {
     /// The entry is applied. The string is the text of the reply.
     #[serde(rename = "Said")]
     Message(String),
-    /// A change of the overrides has taken effect. `checked` is the last entry at which it had not.
+    /// A change of the overrides has taken effect. `checked` is the last entry at which it had not, and `began` the first.
     Overridden {
         change: Override,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        began: Option<Index>,
         checked: Option<Index>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         undo: Option<Undo>,

@@ -6,7 +6,7 @@ use hearth_api::Reply;
 use hearth_cib::{ClusterState, Failure, MemberState, Override};
 use hearth_scheduler::{LiveView, Plan};
 use hearth_types::output::summarize_failure;
-use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
+use hearth_types::{GroupId, GroupSpec, Index, NodeName, OpAction, ResourceId, ResourceSpec};
 
 /// The most groups that a reply names as not running.
 const MAX_LISTED_GROUPS: usize = 10;
@@ -52,12 +52,18 @@ fn is_superseded(state: &ClusterState, change: &Override) -> bool {
 }
 
 /// Describes the failed starts of resources that the operator has started or restarted, and that now run on another node.
-fn describe_failed_starts(state: &ClusterState, change: &Override) -> Vec<String> {
+/// Also describes their crashes after the entry `began`, because a start can succeed although the service exits at once.
+fn describe_failures(state: &ClusterState, change: &Override, began: Index) -> Vec<String> {
     let starts = matches!(change, Override::Enable(_) | Override::Restart(_));
     let is_subject = |id: &ResourceId| starts && affected_resources(state, change).any(|(_, spec)| spec.id == *id);
-    let failures = state.failures.iter().filter(|((id, _, action), _)| *action == OpAction::Start && is_subject(id));
-    let notes = failures.map(|((id, node, _), failure)| {
-        format!("{id} failed to start on {node}: {}", summarize_failure(&failure.message))
+    let failures = state.failures.iter().filter(|((id, ..), _)| is_subject(id));
+    let notes = failures.filter_map(|((id, node, action), failure)| {
+        let outcome = match action {
+            OpAction::Start => "failed to start",
+            OpAction::Monitor if failure.index > began => "failed after its start",
+            _ => return None,
+        };
+        Some(format!("{id} {outcome} on {node}: {}", summarize_failure(&failure.message)))
     });
     notes.take(MAX_LISTED_GROUPS).collect()
 }
@@ -92,7 +98,7 @@ fn success_message(state: &ClusterState, change: &Override) -> String {
 pub(super) fn override_outcome(
     cluster: &Cluster,
     state: &ClusterState,
-    (change, undo): (&Override, &mut Option<Undo>),
+    (change, began, undo): (&Override, Index, &mut Option<Undo>),
     groups: &[GroupId],
     took_ms: u64,
     alive: impl FnOnce() -> LiveView,
@@ -111,7 +117,7 @@ pub(super) fn override_outcome(
                 "fix that, run `hearth clear`, and repeat the command; --force drains the node anyway".to_owned();
             return Some(Reply::Failed { reason: format!("the drain was undone, because {reason}"), help: Some(help) });
         }
-        let notes = describe_failed_starts(state, change).into_iter().chain(absent_peer_note(cluster, state, change));
+        let notes = describe_failures(state, change, began).into_iter().chain(absent_peer_note(cluster, state, change));
         return Some(Reply::Done { text: success_message(state, change), took_ms, notes: notes.collect() });
     }
 

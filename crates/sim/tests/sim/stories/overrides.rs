@@ -146,6 +146,31 @@ fn a_stopped_group_is_neither_running_nor_a_fault() {
     assert_eq!(running_ids(&cluster, A), [IP, "db", "web"]);
 }
 
+/// Harm: a broken release crashes, its group fails over, and the deployment reads only that the restart has succeeded.
+#[test]
+fn a_restart_reports_only_the_crashes_that_follow_it() {
+    let mut db = script("db");
+    db.monitor = Some(ms(100));
+    let mut cluster = TestCluster::new(2, vec![group(&["a"], vec![address(IP), db, script("web")])]).start_serving();
+    let crash = Act::ResourceDies { node: A, resource: "db".into() };
+    cluster.act(&crash);
+    cluster.wait_for(ms(20_000), "db is restarted", |cluster| start_counts(cluster, A) == [1, 2, 2]);
+    cluster.run(ms(3000));
+    assert_reply(&mut cluster, resource_request(ResourceAction::Restart, "db"), "Done", "notes: []");
+
+    cluster.set_agent_fault(A, "web", Some(AgentFault::HangStart));
+    let token = cluster.request(B, resource_request(ResourceAction::Restart, "db"));
+    cluster.wait_for(ms(5000), "web is starting", |cluster| start_counts(cluster, A) == [1, 4, 4]);
+    cluster.act(&crash);
+    cluster.wait_for(ms(120_000), "the reply", |cluster| cluster.reply_for(token).is_some());
+    let reply = format!("{:?}", cluster.reply_for(token));
+    assert!(
+        reply.contains("Restarted on b") && reply.contains("db failed after its start on a"),
+        "{reply}\n{}",
+        cluster.report()
+    );
+}
+
 #[test]
 fn a_restart_affects_only_later_members_and_happens_once() {
     let mut cluster = start_pair();
