@@ -199,7 +199,6 @@ impl Node {
         self.cluster.propose_version_upgrade(now);
         propose_graph(&mut self.cluster);
         self.dc.propose_connectivity(&mut self.cluster, now);
-        self.dc.propose_expired_failures(&mut self.cluster, now);
         remove_leaving_nodes(&mut self.cluster);
         shrink_voters(&mut self.cluster, &self.lease, now);
         self.epoch.invite_voters(&mut self.cluster, &self.lease, now);
@@ -208,6 +207,8 @@ impl Node {
         if !awaits_possible_survivor(&self.cluster, now) {
             self.dc.propose_plan(&mut self.cluster, &mut self.requests, &mut self.fencing, &mut self.fx);
         }
+        // Until the plan has placed it, the group of a lost node would count as running nowhere, and lose its failures.
+        self.dc.propose_expired_failures(&mut self.cluster, now);
 
         let (verifier, verdict) = ChangeVerifier::advance_verification(verifier, &self.view(), &self.installer, now);
         self.verifier = verifier;
