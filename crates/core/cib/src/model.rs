@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Deref;
 use hearth_model::graph::Vertex;
-use hearth_types::{GroupId, GroupSpec, Instance, ResourceId, ResourceModel, ResourceSpec};
+use hearth_types::{AgentClass, GroupId, GroupSpec, Instance, ResourceId, ResourceKind, ResourceModel, ResourceSpec};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The resource model as the cluster state holds it. It is immutable, and its clones share their storage.
@@ -65,6 +65,19 @@ impl IndexedModel {
         let locations: BTreeSet<(usize, usize)> =
             spec.exclusive_objects.iter().filter_map(|key| self.0.object_owners.get(key)).flatten().copied().collect();
         locations.into_iter().map(|location| self.resource_at(location).1)
+    }
+
+    /// Copies the classes of scripts into a `new` model, because a changed class would restart the resource. The node that has
+    /// read the new files cannot determine the class of a script that `is_missing` there.
+    pub fn keep_agent_classes(&self, new: &mut ResourceModel, is_missing: impl Fn(&ResourceId) -> bool) {
+        let specs = new.groups.iter_mut().flat_map(|group| &mut group.resources);
+        for spec in specs.filter(|spec| spec.kind == ResourceKind::Script) {
+            let Some((_, old)) = self.resource(&spec.id).filter(|(_, old)| old.agent == spec.agent) else { continue };
+            // The Heartbeat class searches all script directories, so it finds the script wherever it is installed.
+            if is_missing(&spec.id) || old.class == AgentClass::Heartbeat {
+                spec.class = old.class;
+            }
+        }
     }
 
     /// Returns true if both models share their storage. This implies that they are equal, but equal models need not

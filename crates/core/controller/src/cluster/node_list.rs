@@ -103,7 +103,7 @@ impl Cluster {
     fn resources_entry(&self, nodes: Vec<NodeName>) -> Entry {
         let mut model = self.config.resources.clone();
         if let Some(state) = self.cluster_state() {
-            self.connectivity.scripts.keep_agent_classes(&mut model, &state.model);
+            state.model.keep_agent_classes(&mut model, |id| self.connectivity.scripts.missing_scripts().contains(id));
         }
         Entry::Configure { model, digest: self.digest.1, nodes }
     }

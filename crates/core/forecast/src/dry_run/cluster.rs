@@ -223,7 +223,10 @@ impl<'a> VirtualCluster<'a> {
             self.cluster_state.spec(id).is_some_and(resumes)
         });
 
-        let (model, nodes) = (config.resources.clone(), config.cluster.nodes.clone());
+        let (mut model, nodes) = (config.resources.clone(), config.cluster.nodes.clone());
+        let state = &self.cluster_state;
+        let is_missing = |id: &ResourceId| state.nodes.values().any(|node| node.unservable_resources.contains(id));
+        state.model.keep_agent_classes(&mut model, is_missing);
         let entry = Entry::Configure { model, digest: hearth_config::config_digests(config).1, nodes };
         self.apply(&self.cluster_state.with_kept_assignments(entry))?;
         self.view.model = config.model.clone();

@@ -4,7 +4,7 @@ use crate::host;
 use hearth_cib::{Entry, Report, ReportKind};
 use hearth_config::Config;
 use hearth_forecast::dry_run::{DryRunEvent, DryRunTrace, InitialState, dry_run};
-use hearth_types::NodeName;
+use hearth_types::{AgentClass, NodeName};
 use std::time::Duration;
 
 fn parse_config(crm: &str) -> Config {
@@ -176,4 +176,16 @@ fn rollback_plan(agent: &str) -> String {
     }
 
     actions_after_event(&dry_run(&initial, &[DryRunEvent::Configure(&good)], &|_, _| false).unwrap(), 0)
+}
+
+/// Harm: after a script was added while the DC lacked it, every plan announces a restart that never happens.
+#[test]
+fn an_init_script_of_unknown_class_is_not_restarted() {
+    let [before, after] = [AgentClass::Heartbeat, AgentClass::Lsb].map(|class| {
+        let mut config = parse_config("primitive web lsb:web\n");
+        config.resources.groups[0].resources[0].class = class;
+        config
+    });
+    let trace = run_events(&[DryRunEvent::Configure(&before), DryRunEvent::Configure(&after)]);
+    assert_eq!([0, 1].map(|event| actions_after_event(&trace, event)), ["start web a", ""]);
 }

@@ -2,7 +2,7 @@
 //! script.
 
 use hearth_config::Config;
-use hearth_types::{AgentClass, ResourceId, ResourceKind, ResourceModel};
+use hearth_types::{AgentClass, ResourceId, ResourceKind};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -56,22 +56,5 @@ impl InstalledScripts {
     /// Returns the configured scripts that are not installed on this node.
     pub(crate) fn missing_scripts(&self) -> &BTreeSet<ResourceId> {
         &self.missing_scripts
-    }
-
-    /// Copies agent classes from the cluster's `current` model into a new `model`. This node cannot determine the class
-    /// of a script that it lacks, and a changed class would restart the resource.
-    pub(crate) fn keep_agent_classes(&self, model: &mut ResourceModel, current: &hearth_cib::IndexedModel) {
-        let specs = model.groups.iter_mut().flat_map(|group| &mut group.resources);
-        for spec in specs.filter(|spec| self.configured_scripts.contains(&spec.id)) {
-            let previous = current
-                .resource(&spec.id)
-                .map(|(_, previous)| previous)
-                .filter(|previous| previous.agent == spec.agent);
-            let Some(previous) = previous else { continue };
-            // The Heartbeat class searches all script directories, so it finds the script wherever it is installed.
-            if self.missing_scripts.contains(&spec.id) || previous.class == AgentClass::Heartbeat {
-                spec.class = previous.class;
-            }
-        }
     }
 }
