@@ -33,14 +33,15 @@ impl Dc {
 
         let history = &mut cx.fx.alerts.history;
         record_interruptions(&mut history.incidents, cx.cluster, &history.last_owners, entry, cx.now);
-        report_entry(cx, entry);
+        report_entry(cx, entry, false);
         self.count_flaps(cx, entry);
     }
 }
 
-fn report_entry(cx: &mut Context<'_>, entry: &Entry) {
+/// Reports an entry. `is_edit` is true in the batch of a new configuration, whose assignments keep edited groups on their nodes.
+fn report_entry(cx: &mut Context<'_>, entry: &Entry, is_edit: bool) {
     let (cluster, now) = (cx.cluster, cx.now);
-    let stays = matches!(entry, Entry::Assign { group, node, .. } if extends_running_group(cx, group, node));
+    let stays = matches!(entry, Entry::Assign { group, node, .. } if is_edit || extends_running_group(cx, group, node));
     alert_applied_entry(&mut cx.fx.alerts, cluster, now, entry);
     let label = |group| cluster.config().group_label(group);
     let (severity, name, subject, text) = match entry {
@@ -49,7 +50,7 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry) {
             (None, [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }]) => {
                 (Severity::Error, "node-lost", node.to_string(), format!("{node} is down: {reason}."))
             }
-            _ => return entries.iter().for_each(|entry| report_entry(cx, entry)),
+            _ => return report_batch(cx, entries),
         },
         Entry::Connectivity { node, unservable, pings } => {
             return report_connectivity(cx, node, unservable, *pings);
@@ -134,6 +135,11 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry) {
         }
     };
     cx.note(severity, name, subject, text);
+}
+
+fn report_batch(cx: &mut Context<'_>, entries: &[Entry]) {
+    let is_edit = entries.iter().any(|entry| matches!(entry, Entry::Configure { .. }));
+    entries.iter().for_each(|entry| report_entry(cx, entry, is_edit));
 }
 
 fn report_readiness(cx: &mut Context<'_>, node: &NodeName, changes: &[AttributeChange]) {
