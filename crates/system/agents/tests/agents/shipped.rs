@@ -192,6 +192,34 @@ async fn mailto_sends_mail_on_start_and_on_stop() {
     );
 }
 
+/// Harm: the mail about a failing check blames the group's address, and the healthy node that has sent it.
+#[tokio::test]
+async fn a_mail_about_a_group_blames_neither_its_first_member_nor_the_sender() {
+    let mut site = TestSite::new();
+    remove_mail_program(&mut site);
+    site.write_script("mail", "{ echo \"$*\"; cat; } >>\"$SITE/mails\"");
+    fs::copy(site.dir.path().join("resource.d/mail"), site.file("bin/mail")).expect("a mail program");
+    let mut env = site.scripts.base_environment();
+    let variables = [
+        ("CRM_alert_kind", "resource"),
+        ("CRM_alert_recipient", "root"),
+        ("CRM_alert_rsc", "10.0.0.50"),
+        ("CRM_alert_node", "backup"),
+        ("HEARTH_alert_name", "group-down"),
+    ];
+    env.extend(variables.map(|(name, value)| (name.to_owned(), value.into())));
+    let env = env.into_iter().map(|(name, value)| (name.into(), value)).collect();
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../resources/heartbeat/MailTo");
+    hearth_agents::alert::run(&script, env, Duration::from_secs(10)).await.expect("the mail is sent");
+
+    let mail = site.read_file("mails");
+    assert!(
+        mail.starts_with("-s hearth: group-down 10.0.0.50 root\n") && mail.contains("Group:       10.0.0.50\n"),
+        "{mail}"
+    );
+    assert!(!mail.contains("backup") && !mail.contains("exit code"), "{mail}");
+}
+
 /// Harm: `alert MailTo ADDRESS` sends no mail or falsely reports success, or the sample script does not run.
 #[tokio::test]
 async fn alert_scripts_report_the_event() {
