@@ -63,6 +63,7 @@ pub(crate) fn alert_applied_entry(alerts: &mut Alerts, cluster: &Cluster, now: T
             let Some(state) = cluster.cluster_state() else { return };
             alerts.history.last_owners.retain(|group, _| state.model.group(group).is_some());
             alerts.history.takeovers.retain(|group, _| state.model.group(group).is_some());
+            alerts.history.record_owners(state);
         }
         // A later start of a disabled group is not a takeover, on whichever node it happens.
         Entry::Unassign { group, .. } => {

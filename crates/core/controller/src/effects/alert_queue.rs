@@ -198,7 +198,7 @@ impl AlertHistory {
         self.silent_peers.values().min().copied()
     }
 
-    /// Records the owners of the groups in an epoch that this node has joined, whose earlier entries it may have missed.
+    /// Records the owners of the groups if this node may have seen no entry that assigns them, as in a new epoch or under a new id.
     pub(crate) fn record_owners(&mut self, state: &ClusterState) {
         for (group, assignment) in &state.assignments {
             self.last_owners.insert(group.clone(), (assignment.node.clone(), assignment.id));

@@ -60,21 +60,22 @@ fn the_remedy_names_the_member_that_excludes_the_node() {
 /// Harm: the reason for an old failover appears under the time of an edit.
 #[test]
 fn a_group_with_a_new_address_repeats_no_old_reason() {
-    let add_variant = |layout: &mut Layout| {
-        layout.variants.push(vec![group(&["a"], vec![address("10.0.0.51")])]);
-        layout.auto_failback = false;
-    };
-    let groups = vec![group(&["a"], vec![address(IP)])];
-    let mut cluster = TestCluster::with_layout(2, groups, add_variant).start_serving();
-    for act in [Act::PowerOff(A), Act::Start(A)] {
-        cluster.act(&act);
-        cluster.run(ms(5000));
-    }
-    cluster.act(&Act::Feature(A, FeatureAct::Apply(1)));
-    cluster.wait_for(ms(5000), "the new address is running", |cluster| cluster.is_running(B, "10.0.0.51"));
-    for node in [A, B] {
-        let (_, event) = cluster.events(node).rev().find(|(_, event)| event.name == "group-assigned").unwrap();
-        assert_eq!(event.text, "10.0.0.51 stays on b.", "{}", cluster.report());
+    for services in [vec![], vec![script("web")]] {
+        let groups = |ip| vec![group(&["a"], [vec![address(ip)], services.clone()].concat())];
+        let add_variant = |layout: &mut Layout| {
+            layout.variants.push(groups("10.0.0.51"));
+            layout.auto_failback = false;
+        };
+        let mut cluster = TestCluster::with_layout(2, groups(IP), add_variant).start_serving();
+        for act in [Act::PowerOff(A), Act::Start(A), Act::Feature(A, FeatureAct::Apply(1))] {
+            cluster.act(&act);
+            cluster.run(ms(5000));
+        }
+        assert!(cluster.is_running(B, "10.0.0.51"), "{}", cluster.report());
+        for node in [A, B] {
+            let (_, event) = cluster.events(node).rev().find(|(_, event)| event.name == "group-assigned").unwrap();
+            assert_eq!(event.text, "10.0.0.51 stays on b.", "{}", cluster.report());
+        }
     }
 }
 
