@@ -66,11 +66,10 @@ pub(super) fn write_section(page: &mut Page, status: &Status, style: &OutputStyl
     }
 
     let has_run = |id: &String| status.availability.iter().any(|availability| availability.group == *id);
-    let never_run: Vec<&str> =
-        status.groups.iter().filter(|group| !has_run(&group.id)).map(|group| group.id.as_str()).collect();
+    let never_run: Vec<&str> = status.groups.iter().filter(|group| !has_run(&group.id)).map(GroupView::label).collect();
     match never_run[..] {
         [] => {}
-        [id] => page.push(&format!("  * {id}: has not run yet")).end_line(),
+        [label] => page.push(&format!("  * {label}: has not run yet")).end_line(),
         _ => page.push(&format!("  * {} groups have not run yet", never_run.len())).end_line(),
     }
 
@@ -121,4 +120,25 @@ fn format_last_outage(availability: &AvailabilityView, style: &OutputStyle) -> S
 /// Formats a ratio as a percentage. It rounds down, so that a group that has been down never shows 100 %.
 pub fn format_percent(ratio: f64) -> String {
     format!("{} %", (ratio * 1e5).floor() / 1e3)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jiff::tz::TimeZone;
+    use serde_json::json;
+
+    #[test]
+    fn a_group_that_has_not_run_is_listed_by_its_name() {
+        let group = json!({ "id": "192.0.2.60", "name": "cache", "state": "starting", "preferred": [], "resources": [], "reason": "" });
+        let other =
+            AvailabilityView { group: "ip".into(), since_ms: 0, day: 1.0, month: 1.0, year: 1.0, outages: Vec::new() };
+        let groups = vec![serde_json::from_value(group).unwrap()];
+        let status = Status { groups, availability: vec![other], ..Status::default() };
+
+        let style = OutputStyle { colour: false, is_terminal: false, zone: TimeZone::UTC };
+        let mut page = Page::new(&style);
+        write_section(&mut page, &status, &style);
+        assert!(page.text().contains("* cache: has not run yet"));
+    }
 }
