@@ -20,6 +20,8 @@ struct ObservedCondition {
     since: Option<Timestamp>,
     /// The time since which every finding has been [`ConditionFinding::Suspected`].
     suspected_since: Option<Timestamp>,
+    /// The time since which every finding has been [`ConditionFinding::Receding`].
+    receding_since: Option<Timestamp>,
     /// True if the condition has lasted for [`CONFIRM_AFTER`].
     is_confirmed: bool,
     /// True if it had lasted that long before the status was inconclusive, so that some node has reported it.
@@ -40,15 +42,18 @@ enum ConditionFinding {
     Suspected(String),
     /// The condition does not hold. The text is the alert to send if it held before.
     Cleared(String),
+    /// The condition has cleared if this finding lasts for [`CONFIRM_AFTER`]. A node that has just become a backup node
+    /// may still fail its tests.
+    Receding(String),
     /// A group is stopping or starting. That is not reported, but the time counts if the start fails.
     Pending,
 }
 
 impl ConditionTracker {
-    /// Returns true if a condition holds but has not lasted long enough yet, so an alert may become due without a
+    /// Returns true if a condition or its end has not lasted long enough yet, so an alert may become due without a
     /// status change.
     pub(super) fn has_unconfirmed(&self) -> bool {
-        self.0.values().any(|observed| observed.since.is_some() && !observed.is_confirmed)
+        self.0.values().any(|it| (it.since.is_some() && !it.is_confirmed) || it.receding_since.is_some())
     }
 
     /// Evaluates a status, and returns the alerts that this node should send.
@@ -68,6 +73,7 @@ impl ConditionTracker {
                 (ConditionFinding::Holds(text) | ConditionFinding::Suspected(text), previous) => {
                     let mut observed = previous.unwrap_or_default();
                     let since = *observed.since.get_or_insert(now);
+                    observed.receding_since = None;
                     observed.suspected_since = observed.suspected_since.or(Some(now)).filter(|_| is_suspected);
                     observed.is_confirmed |= now.since(observed.suspected_since.unwrap_or(since)) >= CONFIRM_AFTER;
                     if observed.is_confirmed && is_sender && !std::mem::replace(&mut observed.is_alert_sent, true) {
@@ -75,13 +81,20 @@ impl ConditionTracker {
                     }
                     self.0.insert(condition, observed);
                 }
+                (ConditionFinding::Receding(_), Some(previous))
+                    if (previous.is_confirmed || previous.was_confirmed)
+                        && now.since(previous.receding_since.unwrap_or(now)) < CONFIRM_AFTER =>
+                {
+                    let receding_since = previous.receding_since.or(Some(now));
+                    self.0.insert(condition, ObservedCondition { since: None, receding_since, ..previous });
+                }
                 // A node that has reported a condition while it was cut off also reports the end, of which the DC knows nothing.
-                (ConditionFinding::Cleared(text), Some(previous))
+                (ConditionFinding::Cleared(text) | ConditionFinding::Receding(text), Some(previous))
                     if previous.is_alert_sent || ((previous.is_confirmed || previous.was_confirmed) && is_sender) =>
                 {
                     send(false, text)
                 }
-                (ConditionFinding::Cleared(_), _) => {}
+                (ConditionFinding::Cleared(_) | ConditionFinding::Receding(_), _) => {}
             }
         }
         // A condition on which the status is inconclusive has not ended, such as a dead path to a node that is now offline.
@@ -190,7 +203,7 @@ fn risk_finding(status: &Status) -> Option<ConditionFinding> {
     let mut managed = status.groups.iter().filter(|group| group.health == Some(GroupHealth::Ok));
     Some(match managed.find_map(|group| Some((group, group.unsurvivable_loss().filter(|loss| !loss.is_configured)?))) {
         Some((group, loss)) => ConditionFinding::Holds(loss.describe_for_group(group.label())),
-        None => ConditionFinding::Cleared("The fault that would have prevented a failover has ended.".to_owned()),
+        None => ConditionFinding::Receding("The fault that would have prevented a failover has ended.".to_owned()),
     })
 }
 
@@ -308,10 +321,23 @@ mod tests {
         let follower = Status { dc: Some("b".into()), ..risky.clone() };
         let mut offline = risky.clone();
         offline.nodes[1].online = false;
-        let until =
-            |at, last| alert_texts(&[(0, &follower), (10, &follower), (20, &offline), (30, &risky), (at, last)]);
-        assert_eq!(until(31, &ready), ["The fault that would have prevented a failover has ended."]);
-        assert_eq!(until(40, &risky), ["shop would not survive the loss of a: b has no result yet."]);
+        let rejoined = [(0, &follower), (10, &follower), (20, &offline), (30, &risky)];
+        let then = |status| alert_texts(&[&rejoined[..], &[(31, status), (41, status)]].concat());
+        assert_eq!(then(&ready), ["The fault that would have prevented a failover has ended."]);
+        assert_eq!(then(&risky), ["shop would not survive the loss of a: b has no result yet."]);
+    }
+
+    /// Harm: the operator gets the all-clear, although the new backup node fails its first test a moment later.
+    #[test]
+    fn the_end_of_a_risk_must_last_before_it_is_reported() {
+        let (risky, ready) = (sample_status("ok", "up", Some("b is not ready")), sample_status("ok", "up", None));
+        let risk = "shop would not survive the loss of a: b is not ready.";
+        let relapse = [(0, &risky), (10, &risky), (20, &ready), (22, &risky), (40, &ready), (49, &ready)];
+        assert_eq!(alert_texts(&relapse), [risk]);
+
+        let recovery = [&relapse[..], &[(50, &ready), (70, &ready)]].concat();
+        assert_eq!(alert_texts(&recovery), [risk, "The fault that would have prevented a failover has ended."]);
+        assert_eq!(alert_texts(&[(0, &risky), (9, &ready), (10, &risky), (11, &ready), (30, &ready)]), [""; 0]);
     }
 
     #[test]
