@@ -131,6 +131,8 @@ wire() {
     ip netns add "$TAG-$1"
     ip -n "$TAG-$1" link set lo up
     for net in 0 1; do
+        # The kernel may not have removed the cable of the previous boot yet.
+        ip -n "$TAG" link del "$1$net" 2>/dev/null || true
         ip link add "$1$net" netns "$TAG" type veth peer name "eth$net" address "$(printf '02:00:00:77:%02x:%02x' $net "$2")" netns "$TAG-$1"
         ip -n "$TAG" link set "$1$net" master "br$net" up
         ip -n "$TAG-$1" addr add "10.77.$net.$2/24" brd + dev "eth$net"
