@@ -158,6 +158,8 @@ stop) ! runs || { kill "$(cat /run/hello)"; echo stop >>/root/hello.log; }; rm -
 status) runs && echo running || { echo stopped; exit 3; } ;;
 esac
 SCRIPT
+        # Heartbeat's scripts write a message to its FIFO in pieces. On a busy machine it then drops the message, and starts no group.
+        on $name sed -i 's/| cat - >> /| dd bs=4096 iflag=fullblock status=none >> /' /etc/ha.d/shellfuncs
         on $name systemctl enable --quiet --now heartbeat
     done
     within 90 "Heartbeat has started both groups" is_spread
