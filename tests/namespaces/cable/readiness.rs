@@ -9,11 +9,14 @@ const SERVICE: &str = "#!/bin/sh\ncase $1 in\nstart) [ ! -e /run/broken ] && tou
     status) [ -e /run/app ] && echo running || echo stopped ;;\nesac\n";
 /// A test that fails while `/run/typo` exists.
 const TEST: &str = "#!/bin/sh\n[ ! -e /run/typo ] || { echo 'error: unknown directive' >&2; exit 1; }\n";
+/// A script whose start waits while `/run/slow` exists.
+const SLOW: &str = "#!/bin/sh\ncase $1 in\nstart) while [ -e /run/slow ]; do sleep 0.05; done; touch /run/up ;;\n\
+    stop) rm -f /run/up ;;\nstatus) [ -e /run/up ] && echo running || echo stopped ;;\nesac\n";
 
 fn start_pair(members: &str, ha_cf: &str) -> Testbed {
     let mut files = ConfigFiles {
         haresources: format!("a name::shop 10.77.0.50/24/eth0 {members}\n"),
-        scripts: vec![("app".into(), SERVICE.into()), ("configtest".into(), TEST.into())],
+        scripts: vec![("app".into(), SERVICE.into()), ("configtest".into(), TEST.into()), ("slow".into(), SLOW.into())],
         ..ConfigFiles::default()
     };
     files.ha_cf += ha_cf;
@@ -34,6 +37,59 @@ fn wait_for_warning(testbed: &Testbed, text: &str) -> Status {
     let has_warning = |status: &Status| status.health == "degraded" && status.summary.contains(text);
     testbed.wait_for_status("b", text, has_warning);
     testbed.wait_for_status("a", text, has_warning)
+}
+
+/// Starts a pair in which the test of `b` is failing.
+fn start_pair_with_broken_backup() -> Testbed {
+    let testbed = start_pair("slow ready::/mnt/ha.d/resource.d/configtest", "");
+    run_on(&testbed, "b", "touch /run/typo");
+    assert_command(&testbed, "drill --dry-run", 1, "unknown directive");
+    wait_for_warning(&testbed, "b is not ready");
+    testbed
+}
+
+/// Waits until `a` reports the failed test of `b`, and asserts that it does not report a healthy cluster before that.
+fn assert_no_all_clear(testbed: &Testbed) {
+    testbed.wait_for_status("a", "the failed test is reported", |status| {
+        assert_ne!(status.health, "ok", "{}", status.summary);
+        status.summary.contains("b is not ready")
+    });
+}
+
+/// Harm: a script that patches one node after the other sees a healthy status, and shuts down the only working node.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_rebooted_backup_counts_only_after_its_first_test() {
+    let mut testbed = start_pair_with_broken_backup();
+    testbed.cluster.lab.power_off("b").unwrap();
+    testbed.wait_for_status("a", "b is lost", |status| status.quorum && !status.nodes[1].online);
+    testbed.cluster.lab.power_on("b").unwrap();
+    run_on(&testbed, "b", "touch /run/typo");
+    testbed.cluster.start("b").unwrap();
+    assert_no_all_clear(&testbed);
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_reconnected_backup_counts_only_after_its_next_test() {
+    let testbed = start_pair_with_broken_backup();
+    testbed.cluster.lab.pull_cables("b", &Net::ALL).unwrap();
+    testbed.wait_for_status("a", "b is lost", |status| status.quorum && !status.nodes[1].online);
+    testbed.wait_for_status("b", "b has dropped its results", |status| status.is_node_ready("b"));
+    testbed.cluster.lab.reconnect_cables("b", &Net::ALL).unwrap();
+    assert_no_all_clear(&testbed);
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_failed_test_outlasts_a_slow_restart_of_its_group() {
+    let testbed = start_pair_with_broken_backup();
+    run_on(&testbed, "a", "touch /run/slow");
+    assert_command(&testbed, "resource restart slow --no-wait", 0, "");
+    testbed.wait_for_status("b", "the restart", |status| status.groups[0].state == "starting");
+    assert_command(&testbed, "drill --dry-run", 0, "Nothing was tested");
+    run_on(&testbed, "a", "rm /run/slow");
+    assert_no_all_clear(&testbed);
 }
 
 #[test]

@@ -363,6 +363,8 @@ pub enum Input {
         /// The id of the version.
         id: u64,
     },
+    /// This node has no results of readiness tests until the next [`Input::Readiness`].
+    ReadinessUnknown,
 }
 
 /// The carrier state of a network interface.

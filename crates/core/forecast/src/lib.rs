@@ -32,7 +32,8 @@ use hearth_types::{GroupId, GroupSpec, NodeName};
 pub use change::groups_stranded_by;
 pub use preview::HealthyPreview;
 pub use readiness::{
-    CANNOT_FENCE_ATTRIBUTE, CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, Watchdog, cannot_fence_value, readiness_risk,
+    CANNOT_FENCE_ATTRIBUTE, CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, UNTESTED_ATTRIBUTE, Watchdog,
+    cannot_fence_value, readiness_risk,
 };
 pub use risk::Risk;
 pub use summary::protection_summary;

@@ -17,6 +17,8 @@ pub const CANNOT_FENCE_ATTRIBUTE: &str = "cannot-fence";
 pub const CANNOT_LOCK_ATTRIBUTE: &str = "cannot-lock-disk";
 /// The attribute of a node that has no link on any network, and reaches its peer only over a serial line or a disk.
 pub const NO_CARRIER_ATTRIBUTE: &str = "no-carrier";
+/// The attribute of a node that has joined, and has not finished its first round of readiness tests.
+pub const UNTESTED_ATTRIBUTE: &str = "readiness-unknown";
 
 /// The kind of an armed watchdog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +42,7 @@ pub(crate) fn failing_device<'a>(state: &'a ClusterState, fencer: &NodeName, tar
     targets.split(' ').any(|name| name == "*" || name == target.as_str()).then_some(device)
 }
 
-/// Returns why a group would probably not start on a node, although the planner would try.
+/// Returns why a group might not start on a node, although the planner would try.
 pub fn readiness_risk(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> Option<Risk> {
     if state.attributes.is_empty() {
         return None;
@@ -48,8 +50,11 @@ pub fn readiness_risk(state: &ClusterState, group: &GroupSpec, node: &NodeName) 
     if let Some(reason) = state.attribute(node, &format!("{UNREADY_PREFIX}{}", group.id)) {
         return Some(Risk::Unready { node: node.clone(), reason: reason.into() });
     }
-    state.overrides.enabled_members(group).iter().find_map(|member| {
+    let failed_start = state.overrides.enabled_members(group).iter().find_map(|member| {
         let reason = state.attribute(node, &format!("{START_FAILED_PREFIX}{}", member.id))?;
         Some(Risk::LastStartFailed { node: node.clone(), resource: member.id.clone(), reason: reason.into() })
-    })
+    });
+    // Clones have no readiness tests.
+    let is_untested = || group.clone_role().is_none() && state.attribute(node, UNTESTED_ATTRIBUTE).is_some();
+    failed_start.or_else(|| is_untested().then(|| Risk::Untested { node: node.clone() }))
 }

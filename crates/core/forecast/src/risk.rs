@@ -43,6 +43,8 @@ pub enum Risk {
     LastResort { node: NodeName, text: String },
     /// A readiness test is failing on a node.
     Unready { node: NodeName, reason: String },
+    /// A node has joined, and has not finished its first readiness tests.
+    Untested { node: NodeName },
     /// The last start of a resource on a node has failed. The failure has expired, so the node would try again.
     LastStartFailed { node: NodeName, resource: ResourceId, reason: String },
     /// The agent on a node has not reported a promotion score that allows a promotion.
@@ -77,6 +79,7 @@ impl Risk {
                 | Risk::FewerPings { .. }
                 | Risk::LastResort { .. }
                 | Risk::Unready { .. }
+                | Risk::Untested { .. }
                 | Risk::LastStartFailed { .. }
         )
     }
@@ -103,6 +106,7 @@ impl Risk {
             Risk::NoDiskLock { node } => format!("{node} cannot use the tiebreaker disk"),
             Risk::StandbyObstacle { node, text } | Risk::LastResort { node, text } => format!("{node} {text}"),
             Risk::Unready { node, reason } => format!("{node} is not ready ({reason})"),
+            Risk::Untested { node } => format!("{node} has not finished its readiness tests"),
             Risk::LastStartFailed { node, resource, reason } => {
                 let reason = if reason.is_empty() { String::new() } else { format!(" ({reason})") };
                 format!("the last start of {resource} on {node} failed{reason}")
@@ -142,6 +146,7 @@ impl Risk {
                 return standby_remedy(state, group, node, text);
             }
             Risk::Unready { .. } => "Fix the cause; `hearth drill --dry-run` repeats the tests.".into(),
+            Risk::Untested { node } => format!("If this lasts, check whether a file system is hanging on {node}."),
             Risk::LastStartFailed { resource, .. } => format!("Fix the cause, then run `hearth clear {resource}`."),
             Risk::Unscored { node } => format!("Check the replication to {node}."),
             Risk::Constraints => format!("`hearth why {}` shows why each node is excluded.", group.id),

@@ -265,7 +265,8 @@ impl Node {
                 let kind = AlertKind::Condition { condition, holds };
                 alert_locally(&mut fx.alerts, cluster, now, kind, cluster.local(), text);
             }
-            Input::Readiness(failures) => self.resources.set_failed_tests(failures),
+            Input::Readiness(failures) => self.resources.set_failed_tests(Some(failures)),
+            Input::ReadinessUnknown => self.resources.set_failed_tests(None),
             Input::StartWaiting { resource, reason } => self.resources.set_check_response(resource, reason),
             Input::WatchMembers(members) => self.resources.watch_members(members),
             Input::Address(report) => self.resources.on_address_report(context!(self, now), report),

@@ -6,6 +6,7 @@ use super::Resources;
 use crate::cluster::Cluster;
 use hearth_api::{START_FAILED_PREFIX, UNREADY_PREFIX};
 use hearth_cib::{AttributeOwner, ClearSubject, ClusterState, Entry};
+use hearth_forecast::UNTESTED_ATTRIBUTE;
 use hearth_types::output::{shorten_text, summarize_failure};
 use hearth_types::{GroupId, MembershipGeneration, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -21,13 +22,19 @@ const MAX_REASON_CHARS: usize = 250;
 pub(crate) struct LocalReadiness {
     /// The reason for each group whose test is failing.
     failed_tests: BTreeMap<GroupId, String>,
+    /// True if the tests have not finished since this node joined.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_untested: bool,
     /// The failed starts that the cluster state still counts, each with the membership generation of this node then.
     failed_starts: BTreeMap<ResourceId, MembershipGeneration>,
 }
 
 impl Resources {
-    pub(crate) fn set_failed_tests(&mut self, failures: BTreeMap<GroupId, String>) {
-        self.readiness.get_or_insert_default().failed_tests = failures;
+    /// Stores the failures of the latest round of tests. `None` means that there are no results.
+    pub(crate) fn set_failed_tests(&mut self, failures: Option<BTreeMap<GroupId, String>>) {
+        let readiness = self.readiness.get_or_insert_default();
+        readiness.is_untested = failures.is_none();
+        readiness.failed_tests = failures.unwrap_or_default();
     }
 
     /// Keeps the attribute of a failed start if `entry` only lets that failure expire.
@@ -68,6 +75,7 @@ impl Resources {
         let mut tests: BTreeMap<String, Option<String>> = stored.map(|name| (name.to_owned(), None)).collect();
         let failed = readiness.failed_tests.iter().take(MAX_ATTRIBUTES_PER_KIND);
         tests.extend(failed.map(|(group, reason)| (format!("{UNREADY_PREFIX}{group}"), shorten(reason))));
+        tests.insert(UNTESTED_ATTRIBUTE.to_owned(), readiness.is_untested.then(|| "yes".to_owned()));
         tests.into_iter().for_each(|(name, value)| self.attributes.set_local_attribute(cluster, now, &name, value));
 
         let (owner, generation) = (AttributeOwner::Node(local.clone()), state.nodes[local].generation);

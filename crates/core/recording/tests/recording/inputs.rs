@@ -13,7 +13,7 @@ use hearth_wire::{Message, PacketErrorKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const LAST_CHECKED_KIND: usize = 53;
+const LAST_CHECKED_KIND: usize = 54;
 
 /// Returns the index of an input's kind in [`sample_inputs`]. A new kind must be added to both.
 fn kind_index(input: &Input) -> usize {
@@ -71,6 +71,7 @@ fn kind_index(input: &Input) -> usize {
         Input::Readiness(_) => 50,
         Input::StartWaiting { .. } => 51,
         Input::InstallFinished { .. } => 52,
+        Input::ReadinessUnknown => 53,
     }
 }
 
@@ -211,7 +212,7 @@ fn device_kinds(text: String, request_number: u64, flag: bool) -> Vec<Input> {
 }
 
 /// The inputs of `hearth apply`, checks and hooks, which follow those of [`device_kinds`].
-fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 13] {
+fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 14] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
         Input::Installed { config: Box::new(config), precedence: hearth_controller::ReloadPrecedence::Over(number) },
@@ -242,6 +243,7 @@ fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input;
         Input::Readiness([("web".into(), "no disk".into())].into()),
         Input::StartWaiting { resource: "check".into(), reason: Some("refused".into()) },
         Input::InstallFinished { id: number },
+        Input::ReadinessUnknown,
     ]
 }
 
@@ -329,6 +331,9 @@ fn stored_results_of_several_operations_keep_their_form() {
 /// The checkpoint is that of a node which has received the stored inputs.
 #[test]
 fn stored_readiness_results_keep_their_form() {
+    let unknown = include_str!("../stored/readiness-unknown.json");
+    assert!(matches!(serde_json::from_str(unknown), Ok(Input::ReadinessUnknown)));
+
     let stored = include_str!("../stored/readiness-inputs.json").trim_end();
     let inputs: Vec<Input> = serde_json::from_str(stored).expect("known inputs");
     assert_eq!(serde_json::to_string(&inputs).expect("JSON"), stored);

@@ -69,10 +69,7 @@ pub(crate) fn input(input: &Input) -> String {
             format!("the address gate is not intact: {}", error.as_deref().unwrap_or("no reason"))
         }
         Input::WatchdogStatus(Ok(armed)) => format!("the watchdog is armed: {}", armed.driver),
-        Input::SlotRead(Ok(reading)) => match &reading.pill_sender {
-            Some(sender) => format!("a poison pill from {sender} is in this node's slot"),
-            None => "this node's slot on the shared disk was read".to_owned(),
-        },
+        Input::SlotRead(Ok(reading)) => describe_slot(reading.pill_sender.as_deref()),
         Input::TiebreakerRead(Ok(reading)) => describe_lock_holder(&reading.holder).to_owned(),
         Input::TiebreakerRead(Err(error)) => format!("the tiebreaker cannot be used: {error}"),
         Input::SlotRead(Err(error)) => format!("this node's slot cannot be used: {error}"),
@@ -91,6 +88,7 @@ pub(crate) fn input(input: &Input) -> String {
             format!("{name}: {}", result.as_ref().err().map_or("passes", String::as_str))
         }
         Input::Readiness(failures) => format!("failing readiness tests: {}", failures.len()),
+        Input::ReadinessUnknown => "the readiness tests have no results yet".to_owned(),
         Input::StartWaiting { resource, reason } => {
             format!("{resource}: {}", reason.as_deref().unwrap_or("no longer waiting"))
         }
@@ -104,6 +102,13 @@ pub(crate) fn input(input: &Input) -> String {
         Input::NodeListChanged { id, result: Err(reason) } => format!("node list change {id} failed: {reason}"),
         Input::Deadline => "a timer expired".to_owned(),
         Input::Shutdown { by } => format!("{by} requested a shutdown"),
+    }
+}
+
+fn describe_slot(pill_sender: Option<&str>) -> String {
+    match pill_sender {
+        Some(sender) => format!("a poison pill from {sender} is in this node's slot"),
+        None => "this node's slot on the shared disk was read".to_owned(),
     }
 }
 

@@ -115,6 +115,26 @@ fn a_node_publishes_its_failed_tests_and_starts() {
     assert_published(&cluster, B, "start-failed::10.0.0.50");
 }
 
+/// Harm: the status is healthy although nothing is known about the backup node, or a hung test prevents a failover.
+#[test]
+fn a_node_without_test_results_degrades_the_health_but_takes_over() {
+    let mut cluster = start_pair(|_| {});
+    cluster.feed_input(B, hearth_controller::Input::ReadinessUnknown);
+    cluster.run(ms(1000));
+    assert_published(&cluster, B, "readiness-unknown");
+    let status = cluster.status(A);
+    assert!(status.health == "degraded" && status.summary.contains("b has not finished"), "{}", status.summary);
+
+    cluster.feed_input(B, hearth_controller::Input::Readiness(BTreeMap::new()));
+    cluster.run(ms(1000));
+    assert_eq!(cluster.status(A).health, "ok");
+
+    cluster.feed_input(B, hearth_controller::Input::ReadinessUnknown);
+    cluster.run(ms(1000));
+    cluster.act(&Act::PowerOff(A));
+    cluster.wait_for(ms(20_000), "the failover", |cluster| cluster.owner() == Some(B));
+}
+
 /// Harm: a group that would certainly be lost is reported as one that might survive.
 #[test]
 fn the_protection_line_names_a_certain_risk_before_an_uncertain_one() {

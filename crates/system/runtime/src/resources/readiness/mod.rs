@@ -9,10 +9,10 @@ mod worker;
 use anyhow::Context;
 use hearth_agents::readiness::owns_port;
 use hearth_agents::script::Scripts;
-use hearth_api::{GroupReadiness, RunState, Status};
+use hearth_api::{GroupHealth, GroupReadiness, RunState, Status};
 use hearth_config::Config;
 use hearth_types::{GroupId, NodeName};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -21,8 +21,31 @@ use tokio::sync::{mpsc, oneshot, watch};
 struct TestInputs {
     config: Arc<Config>,
     scripts: Arc<Scripts>,
-    /// The groups that are running on other nodes, each with its owner.
-    remote_groups: BTreeMap<GroupId, NodeName>,
+    /// The groups of other nodes, or `None` while this node is not a member.
+    remote_groups: Option<RemoteGroups>,
+}
+
+/// The groups that belong to other nodes.
+#[derive(Clone, Default, PartialEq)]
+struct RemoteGroups {
+    /// The groups that are running, each with its owner.
+    running: BTreeMap<GroupId, NodeName>,
+    /// The groups that are stopping or starting. They cannot be tested, so their last results stand.
+    changing: BTreeSet<GroupId>,
+}
+
+impl RemoteGroups {
+    fn from_status(status: &Status) -> RemoteGroups {
+        let mut remote = RemoteGroups::default();
+        for group in status.groups.iter().filter(|group| group.node.as_ref() != Some(&status.local)) {
+            if let (RunState::Started, Some(owner)) = (&group.state, &group.node) {
+                remote.running.insert(group.id.as_str().into(), NodeName::new(owner));
+            } else if group.health == Some(GroupHealth::Changing) {
+                remote.changing.insert(group.id.as_str().into());
+            }
+        }
+        remote
+    }
 }
 
 type ResultSender = oneshot::Sender<Vec<GroupReadiness>>;
@@ -44,7 +67,7 @@ impl ReadinessTester {
     pub(crate) fn new(config: &Config, scripts: Scripts) -> (ReadinessTester, ReadinessWorker) {
         let (config, scripts) = (Arc::new(config.clone()), Arc::new(scripts));
         let (inputs, requests) =
-            (watch::channel(TestInputs { config, scripts, remote_groups: BTreeMap::new() }), mpsc::channel(1));
+            (watch::channel(TestInputs { config, scripts, remote_groups: None }), mpsc::channel(1));
         (
             ReadinessTester { inputs: inputs.0, requests: requests.0 },
             ReadinessWorker { inputs: inputs.1, requests: requests.1 },
@@ -56,13 +79,9 @@ impl ReadinessTester {
             .send_modify(|inputs| (inputs.config, inputs.scripts) = (Arc::new(config.clone()), Arc::new(scripts)));
     }
 
-    /// Learns from a status which groups are running on other nodes.
-    pub(crate) fn observe(&self, status: &Status) {
-        let running = status.groups.iter().filter(|group| group.state == RunState::Started);
-        let owners = running.filter_map(|group| Some((group.id.as_str(), group.node.as_ref()?)));
-        let remote =
-            owners.filter(|(_, owner)| **owner != status.local).map(|(id, owner)| (id.into(), NodeName::new(owner)));
-        let remote: BTreeMap<GroupId, NodeName> = remote.collect();
+    /// Learns the groups of other nodes from the status of a member. `None` means that this node is not a member.
+    pub(crate) fn observe(&self, status: Option<&Status>) {
+        let remote = status.map(RemoteGroups::from_status);
         self.inputs
             .send_if_modified(|inputs| std::mem::replace(&mut inputs.remote_groups, remote) != inputs.remote_groups);
     }

@@ -1,7 +1,7 @@
 //! One round of readiness tests: those of the drivers, the probes of addresses and ports, and the services' own tests.
 
-use super::TestInputs;
 use super::drivers::{HostFacts, is_service, members_to_test};
+use super::{RemoteGroups, TestInputs};
 use crate::admin::deploy::DeployService;
 use hearth_agents::readiness::{ReadinessContext, is_port_taken};
 use hearth_api::{FileOperation, FileResult, GroupReadiness, ReadinessTest};
@@ -19,15 +19,16 @@ pub(super) async fn test_groups(
     peers: &DeployService,
     agent: &hearth_net::AddressAgent,
 ) -> Vec<GroupReadiness> {
+    let Some(RemoteGroups { running, .. }) = &inputs.remote_groups else { return Vec::new() };
     let config = &*inputs.config;
     // The instances of a clone are monitored instead.
     let groups = config.permitted_groups().filter(|group| group.clone_role().is_none());
-    let groups: Vec<_> = groups.filter_map(|group| Some((group, inputs.remote_groups.get(&group.id)?))).collect();
+    let groups: Vec<_> = groups.filter_map(|group| Some((group, running.get(&group.id)?))).collect();
     if groups.is_empty() {
         return Vec::new();
     }
 
-    let host = HostFacts::read(config, |group| !group.is_instance() && inputs.remote_groups.contains_key(&group.id));
+    let host = HostFacts::read(config, |group| !group.is_instance() && running.contains_key(&group.id));
     let context = host.context(&inputs.scripts, true);
     let mut members = groups.iter().flat_map(|(group, _)| &group.resources);
     let gate_failure = members.any(|spec| spec.address().is_some()).then(|| agent.test_gate()).flatten();

@@ -1,9 +1,10 @@
 //! The thread that runs the readiness tests at intervals.
 
-use super::{ReadinessWorker, TestInputs, drivers, round};
+use super::{ReadinessWorker, RemoteGroups, TestInputs, drivers, round};
 use crate::admin::deploy::DeployService;
 use crate::config::files::LocalEnvironment;
 use crate::messages::LoopSender;
+use hearth_api::GroupReadiness;
 use hearth_controller::Input;
 use hearth_net::AddressAgent;
 use hearth_types::GroupId;
@@ -25,6 +26,11 @@ const PAUSE_AFTER_NEW_FAILURE: Duration = Duration::from_secs(6);
 const PAUSE_FACTOR: u32 = 200;
 /// The time from a change to the next round, so that the tests do not slow down a failover.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// The time after which a node that has joined repeats an interrupted first round. It doubles up to [`SETTLE_TIME`].
+const FIRST_RETRY_TIME: Duration = Duration::from_millis(20);
+
+/// The reason for each group whose test is failing.
+type Failures = BTreeMap<GroupId, String>;
 
 impl ReadinessWorker {
     /// Starts the thread.
@@ -34,6 +40,8 @@ impl ReadinessWorker {
         agent: Arc<AddressAgent>,
         to_loop: LoopSender,
     ) -> std::io::Result<()> {
+        // This precedes the results of the node's probes, so that no peer counts on it before its tests have run.
+        to_loop.send_input(Input::ReadinessUnknown);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.spawn(report_missing_agents(self.inputs.clone(), to_loop.clone()));
         std::thread::Builder::new()
@@ -43,14 +51,15 @@ impl ReadinessWorker {
     }
 
     async fn run(mut self, peers: &DeployService, agent: &AddressAgent, to_loop: &LoopSender) {
-        let (mut reported, mut due_at, mut requesters) = (BTreeMap::new(), Instant::now() + SETTLE_TIME, Vec::new());
-        to_loop.send_input(Input::Readiness(BTreeMap::new()));
+        let (mut due_at, mut requesters) = (Instant::now(), Vec::new());
+        // The health is degraded until the first results are reported, so the first round begins without a delay.
+        let (mut reported, mut settle_time): (Option<Failures>, _) = (None, Duration::ZERO);
         loop {
             tokio::select! {
                 () = tokio::time::sleep_until(due_at) => {}
                 Some(requester) = self.requests.recv() => requesters.push(requester),
                 Ok(()) = self.inputs.changed() => {
-                    due_at = due_at.min(Instant::now() + SETTLE_TIME);
+                    due_at = due_at.min(Instant::now() + settle_time);
                     continue;
                 }
             }
@@ -61,29 +70,43 @@ impl ReadinessWorker {
                 Ok(()) = self.inputs.changed() => None,
             };
             let Some(results) = results.filter(|_| !self.inputs.has_changed().unwrap_or(false)) else {
-                due_at = Instant::now() + SETTLE_TIME;
+                settle_time = (settle_time * 2).clamp(FIRST_RETRY_TIME, SETTLE_TIME);
+                due_at = Instant::now() + settle_time;
                 continue;
             };
 
-            let failures =
-                results.iter().filter_map(|result| Some((result.group.as_str().into(), result.failure()?.to_owned())));
-            let failures: BTreeMap<GroupId, String> = failures.collect();
-            let max_pause = if failures.is_empty() { MAX_PAUSE } else { MAX_PAUSE_AFTER_FAILURE };
-            due_at = Instant::now() + (began_at.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, max_pause);
-
-            // A reason may contain a time or a process id, which must not cause a write in every round.
-            let without_digits =
-                |(group, reason): (&GroupId, &String)| (group.clone(), reason.replace(char::is_numeric, ""));
-            let previous = std::mem::replace(&mut reported, failures.iter().map(without_digits).collect());
-            if reported.keys().any(|group| !previous.contains_key(group)) {
-                due_at = Instant::now() + PAUSE_AFTER_NEW_FAILURE;
-            }
-            if previous != reported {
-                to_loop.send_input(Input::Readiness(failures));
+            let previous = reported.take();
+            reported = inputs.remote_groups.map(|remote| current_failures(&results, previous.as_ref(), &remote));
+            settle_time = if reported.is_some() { SETTLE_TIME } else { Duration::ZERO };
+            due_at = Instant::now() + pause_after_round(began_at.elapsed(), previous.as_ref(), reported.as_ref());
+            if previous.as_ref().map(without_digits) != reported.as_ref().map(without_digits) {
+                to_loop.send_input(reported.clone().map_or(Input::ReadinessUnknown, Input::Readiness));
             }
             requesters.drain(..).for_each(|requester| drop(requester.send(results.clone())));
         }
     }
+}
+
+/// Returns the failures of a round, and the earlier failures of the groups that are stopping or starting.
+fn current_failures(results: &[GroupReadiness], previous: Option<&Failures>, remote: &RemoteGroups) -> Failures {
+    let kept = previous.into_iter().flatten().filter(|(group, _)| remote.changing.contains(*group));
+    let found = results.iter().filter_map(|result| Some((result.group.as_str().into(), result.failure()?.to_owned())));
+    kept.map(|(group, reason)| (group.clone(), reason.clone())).chain(found).collect()
+}
+
+/// Returns the time until the next round.
+fn pause_after_round(duration: Duration, previous: Option<&Failures>, current: Option<&Failures>) -> Duration {
+    let failed = || current.into_iter().flat_map(Failures::keys);
+    if failed().any(|group| previous.is_none_or(|previous| !previous.contains_key(group))) {
+        return PAUSE_AFTER_NEW_FAILURE;
+    }
+    let max_pause = if failed().next().is_none() { MAX_PAUSE } else { MAX_PAUSE_AFTER_FAILURE };
+    (duration * PAUSE_FACTOR).clamp(MIN_PAUSE, max_pause)
+}
+
+/// Returns the failures without their digits. A time or a process id in a reason must not cause a write in every round.
+fn without_digits(failures: &Failures) -> Failures {
+    failures.iter().map(|(group, reason)| (group.clone(), reason.replace(char::is_numeric, ""))).collect()
 }
 
 /// Reports the agents that this node lacks, after each reload and periodically, because a package can be removed at any time.

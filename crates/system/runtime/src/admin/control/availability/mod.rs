@@ -108,9 +108,9 @@ impl ControlClients {
             let reply = self.query_controller(&to_loop, Request::Status, "hearthd".into(), SAVE_INTERVAL).await;
             let Some(Reply::Status { status }) = reply else { continue };
 
-            readiness.observe(&status);
+            readiness.observe(is_member(&status).then_some(&status));
             conditions.observe(&status, clock::now()).into_iter().for_each(|alert| to_loop.send_input(alert));
-            is_polling = has_unreachable_group(&status) || conditions.has_unconfirmed();
+            is_polling = has_unreachable_group(&status) || conditions.has_unconfirmed() || !is_member(&status);
             if is_member(&status) {
                 let (text, reports) = {
                     let mut availability = self.availability.lock().unwrap_or_else(PoisonError::into_inner);
