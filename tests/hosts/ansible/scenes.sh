@@ -116,6 +116,27 @@ scene_change() {
     is_idempotent "with crm syntax"
 }
 
+# A restart moves the groups, so it must wait for a backup node that has passed its tests.
+scene_unready_backup() {
+    clean_hosts "$1" "$2" web1 web2
+    on web1 touch /root/good
+    set_variable hearth_haresources "web1 $VIP/24/eth0 systemd:nginx ready::ls::/root/good"
+    changes "a new cluster"
+    begin_service_watch
+
+    local pid
+    pid=$(daemon_pid web1)
+    set_variable hearth_ha_cf "$HA_CF"$'\nrecord 4M'
+    fails "web2 is not ready" -e hearth_allow_restart=true -e hearth_timeout=30
+    require "an untouched owner" test "$pid" = "$(daemon_pid web1)"
+    end_service_watch "a restart with an unready backup node"
+
+    on web2 touch /root/good
+    changes "the restart after the repair" -e hearth_allow_restart=true
+    require "a new daemon" test "$pid" != "$(daemon_pid web1)"
+    require "a healthy cluster" is_well web1
+}
+
 # Writes a fence agent that only reports that its node is on.
 add_fence_agent() {
     put "$1" /usr/sbin/fence_test 755 <<'SCRIPT'

@@ -6,7 +6,7 @@ start    installs the staged files and starts the first node of a stopped cluste
 join     does the same on another node, and stops it again if it receives no heartbeats
 wait     waits until all nodes are online and the given groups are running
 mark     records that the running daemon needs a restart
-restart  restarts a marked daemon while all nodes are online, and waits for the groups
+restart  restarts a marked daemon while all nodes are online and ready for its groups, and waits for the groups
 """
 
 import os
@@ -72,12 +72,27 @@ def find_obstacle(status: Optional[Dict[str, Any]], groups: List[str], all_group
     return status["summary"] if all_groups and status["health"] == "failed" else None
 
 
-def wait_for_cluster(module: Any, groups: List[str]) -> List[str]:
+def find_handover_risk(status: Dict[str, Any]) -> Optional[str]:
+    """Returns the reason why a group of this node might not start on its successor, or None."""
+    attributes = {attribute["name"] for attribute in status.get("attributes", [])}
+    for group in status["groups"]:
+        loss: Dict[str, Any] = next((loss for loss in group.get("losses", []) if loss["node"] == group["node"] == status["local"]), {})
+        if loss.get("is_uncertain") and not loss.get("is_configured"):
+            return f"A restart would move {group['id']}, but {loss['reason']}. {loss.get('remedy', '')}".strip()
+        # The forecast names only one risk, which may hide the tests.
+        if loss.get("reason") and (f"unready::{group['id']}" in attributes or "readiness-unknown" in attributes):
+            return f"A restart would move {group['id']}, but a backup node has not passed its tests. Run `hearth drill --dry-run`."
+    return None
+
+
+def wait_for_cluster(module: Any, groups: List[str], will_hand_over: bool = False) -> List[str]:
     """Returns the IDs of the running groups once the cluster is ready."""
     deadline = time.monotonic() + module.params["timeout"]
     while True:
         status = hearth.query_status(module)
         obstacle = find_obstacle(status, groups, module.params["all_groups"])
+        if obstacle is None and will_hand_over:
+            obstacle = find_handover_risk(status)
         if obstacle is None:
             hearth.require_installed_daemon(module)
             return [group["id"] for group in status["groups"] if group["state"] == "started"]
@@ -108,7 +123,7 @@ def main() -> None:
     elif action == "restart":
         if not hearth.needs_restart(module):
             module.exit_json(changed=False)
-        groups = wait_for_cluster(module, [])
+        groups = wait_for_cluster(module, [], will_hand_over=True)
         control_unit(module, "restart")
         wait_for_cluster(module, groups)
     else:
