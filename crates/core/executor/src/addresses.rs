@@ -53,7 +53,9 @@ impl Executor {
         self.mark_dirty(id);
         let Some(resource) = self.resources.get_mut(id) else { return };
         if resource.is_running_action(OpAction::Start) {
-            resource.pending_change = Some(change);
+            if !resource.is_lost_while_starting() {
+                resource.pending_change = Some(change);
+            }
             return;
         }
         if !matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing)

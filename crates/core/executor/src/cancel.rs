@@ -56,8 +56,11 @@ impl Executor {
             // The result does not matter, because the resource will be started.
             OpAction::Probe => resource.is_reprobing() && intent == ResourceIntent::Run,
             // Adding an address or waiting for a check can be cancelled without leaving partial changes. A check that waits
-            // for a service that has died would delay the restart of that service until its timeout.
-            OpAction::Start if resource.is_address() => intent != ResourceIntent::Run,
+            // for a service that has died would delay the restart of that service until its timeout. The start of an address
+            // may still be waiting for a write when another machine answers for it (R-TAKE-6).
+            OpAction::Start if resource.is_address() => {
+                intent != ResourceIntent::Run || resource.is_lost_while_starting()
+            }
             OpAction::Start if resource.spec.is_check() => {
                 let stop = self.index.actions.pending(&resource.spec.id, &self.local, Action::Stop);
                 intent != ResourceIntent::Run || stop.is_some_and(|stop| stop.is_released)

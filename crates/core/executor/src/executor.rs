@@ -341,6 +341,17 @@ impl Executor {
             .is_some_and(|local| matches!(local.state, ResourcePhase::Dirty(DirtyReason::StartFailed { .. })))
     }
 
+    /// Returns true if a start of the resource has been issued, and has neither finished nor been cancelled.
+    pub fn is_starting(&self, resource: &ResourceId) -> bool {
+        let op = self.resources.get(resource).and_then(|local| local.op.as_ref());
+        op.is_some_and(|op| op.action == OpAction::Start && !op.cancelled)
+    }
+
+    /// Returns true if a start of the address has not finished, and the address must be removed again afterwards.
+    pub fn is_lost_while_starting(&self, address: &ResourceId) -> bool {
+        self.resources.get(address).is_some_and(LocalResource::is_lost_while_starting)
+    }
+
     /// Returns when the next [`ExecutorInput::Deadline`] is due, and why.
     pub fn next_deadline(&self) -> Option<(Timestamp, ExecutorTimer)> {
         self.next_deadline

@@ -326,6 +326,11 @@ impl LocalResource {
         self.op.as_ref().is_some_and(|op| op.action == action)
     }
 
+    /// Returns true if this node has lost its right to an address whose start has not finished.
+    pub(crate) fn is_lost_while_starting(&self) -> bool {
+        self.pending_change.is_some_and(AddressChange::ends_ownership)
+    }
+
     /// Returns the state as the status shows it.
     pub(crate) fn reported_state(&self) -> LocalState {
         match (&self.op.as_ref().map(|op| op.action), &self.state) {

@@ -218,9 +218,9 @@ impl Executor {
         result: &OpResult,
         out: &mut Vec<ExecutorOutput>,
     ) {
-        // A start may succeed after the resource has lost its assignment or the lease. An address that will be removed
-        // again must not be announced.
-        let is_wanted = self.has_lease && self.is_assigned_here(id);
+        // A start may succeed after the resource has lost its assignment or the lease, or after another machine has
+        // answered for it. An address that will be removed again must not be announced.
+        let is_wanted = self.has_lease && self.is_assigned_here(id) && !self.is_lost_while_starting(id);
         let Some(resource) = self.resources.get_mut(id) else { return };
         let is_repair = resource.state == ResourcePhase::Missing;
         let elapsed_ms = result.duration.as_millis();
@@ -271,6 +271,7 @@ impl Executor {
             Some(failure) => failure,
         };
 
+        resource.needs_conflict_probe |= resource.is_lost_while_starting();
         resource.pending_change = None;
         if !is_repair {
             resource.started_spec = Some(op.spec.clone());

@@ -191,12 +191,14 @@ impl Simulator {
             self.feed_input(node, Input::Persisted { ticket });
         }
 
-        let skips_validation = has_failed || self.site.mutant == Some(Mutant::RunsObsoleteStarts);
         let host = &mut self.site.hosts[node];
         let is_valid = |output: &Output| {
-            skips_validation || host.controller.as_ref().is_none_or(|controller| controller.is_still_valid(output))
+            has_failed || host.controller.as_ref().is_none_or(|controller| controller.is_still_valid(output))
         };
-        let cancellations = host.barrier.cancel_obsolete_outputs(ticket, is_valid);
+        let cancellations = match self.site.mutant {
+            Some(Mutant::RunsObsoleteStarts) => Vec::new(),
+            _ => host.barrier.cancel_obsolete_outputs(ticket, is_valid),
+        };
 
         for next in self.site.hosts[node].barrier.release(ticket, has_failed) {
             match next {

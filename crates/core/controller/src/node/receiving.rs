@@ -311,10 +311,12 @@ impl Node {
         if self.cluster.connectivity().probes.was_just_started(now, resource)
             && self.lease.held_addresses(&self.resources).contains(resource)
         {
-            let text = format!(
-                "Stopping {resource} again on this node: another machine ({hardware}) still uses that address."
-            );
-            self.fx.events.record_cause(now, Severity::Error, "address-withdrawn", resource, text);
+            if !self.resources.executor().is_lost_while_starting(resource) {
+                let text = format!(
+                    "Stopping {resource} again on this node: another machine ({hardware}) still uses that address."
+                );
+                self.fx.events.record_cause(now, Severity::Error, "address-withdrawn", resource, text);
+            }
             self.fx.out.push(Output::CloseGate { resources: vec![resource.clone()] });
             self.expire_addresses(now, vec![resource.clone()]);
         }

@@ -423,10 +423,13 @@ impl Resources {
         };
     }
 
-    /// Stops probing the virtual IPs that were started long enough ago without another host replying.
+    /// Stops probing the virtual IPs that were started long enough ago without another host replying. A start can wait
+    /// for a slow write, and its probing then continues, because the old owner may return meanwhile.
     pub(crate) fn end_finished_probes(&mut self, cluster: &mut Cluster, now: Timestamp) {
         for resource in cluster.connectivity_mut().probes.take_expired_addresses(now) {
-            if !self.probe_results.contains_key(&resource) {
+            if self.executor.is_starting(&resource) {
+                cluster.connectivity_mut().probes.on_address_started(now, &resource);
+            } else if !self.probe_results.contains_key(&resource) {
                 self.addresses_to_probe.remove(&resource);
             }
         }

@@ -62,6 +62,28 @@ fn an_expired_address_is_restored_only_after_a_conflict_probe() {
     assert_eq!(fixture.running_ids(), ["10.0.0.1", "web"]);
 }
 
+/// The start may be waiting for a slow write, or may finish before the cancellation reaches it.
+#[test]
+fn an_address_that_is_lost_while_starting_is_not_announced_and_is_probed_again() {
+    for outcome in [OpOutcome::Cancelled, OpOutcome::Ok] {
+        let mut fixture = ExecutorFixture::with_running_groups(&["10.0.0.1"]);
+        fixture.change_address("10.0.0.1", AddressChange::Removed);
+        fixture.change_address("10.0.0.1", AddressChange::Expired);
+        fixture.change_address("10.0.0.1", AddressChange::Removed);
+        assert_eq!(fixture.cancelled_ops.len(), 1);
+
+        fixture.out.clear();
+        fixture.finish_op("start 10.0.0.1", Some(outcome));
+        assert!(!fixture.out.iter().any(|output| matches!(output, ExecutorOutput::Announce { .. })));
+        fixture.finish_op("stop 10.0.0.1", None);
+        fixture.advance_time(Duration::from_secs(2));
+        assert_eq!(fixture.pending_ops(), Vec::<String>::new());
+
+        fixture.answer_conflict_probe("10.0.0.1", None);
+        assert_eq!(fixture.pending_ops(), ["start 10.0.0.1"]);
+    }
+}
+
 /// A service that died at the same time as its address was removed must wait until the address is restored (protocol
 /// section 8, 6).
 #[test]
