@@ -10,6 +10,7 @@ use crate::idle::cpu_ns;
 use crate::slots::TestSlot;
 use crate::testbed::{host_disk_root, programs, run_count};
 use hearth_lab::{Cluster, ConfigFiles, millis, now, wait_until};
+use std::collections::HashMap;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -28,6 +29,22 @@ fn addresses(count: usize) -> Vec<String> {
     (0..count).map(|index| format!("10.77.{}.{}/16", 1 + index / 250, 1 + index % 250)).collect()
 }
 
+/// Returns the logs of both nodes. Of each event, only the first three lines are kept, because the lines for hundreds of
+/// addresses would hide the cause of a failure.
+fn condensed_logs(cluster: &Cluster) -> String {
+    let condense = |node: &str| {
+        let log = cluster.log_tail(node, usize::MAX);
+        let mut counts = HashMap::new();
+        let lines = log.lines().filter(|line| {
+            let count = counts.entry(line.split(' ').find(|word| word.starts_with("event="))).or_insert(0);
+            *count += 1;
+            *count <= 3
+        });
+        format!("--- {node}\n{}\n", lines.collect::<Vec<_>>().join("\n"))
+    };
+    ["a", "b"].map(condense).concat()
+}
+
 /// Waits until a node has `count` virtual IPs, and returns the time.
 fn wait_for_addresses(cluster: &Cluster, node: &str, count: usize) -> u64 {
     let count_addresses = || {
@@ -39,7 +56,7 @@ fn wait_for_addresses(cluster: &Cluster, node: &str, count: usize) -> u64 {
     // Listing all addresses takes about a millisecond per thousand, which must not slow the move.
     let poll_interval = Duration::from_micros(2000 + 15 * count as u64);
     let arrived_at = wait_until(TIMEOUT, poll_interval, || has_all().then(now));
-    arrived_at.unwrap_or_else(|| panic!("{node} does not have {count} addresses\n{}", cluster.log_tail(node, 40)))
+    arrived_at.unwrap_or_else(|| panic!("{node} does not have {count} addresses\n{}", condensed_logs(cluster)))
 }
 
 /// Returns the processor time of all daemons so far, in nanoseconds.
@@ -56,7 +73,7 @@ fn wait_until_idle(cluster: &Cluster, owner: &str, count: usize) {
         let all_running = status.resources.iter().all(|resource| resource.state == "started");
         (all_running && status.nodes.iter().all(|node| node.state == "active")).then_some(())
     });
-    assert!(idle.is_some(), "the cluster did not become idle\n{}", cluster.log_tail(owner, 40));
+    assert!(idle.is_some(), "the cluster did not become idle\n{}", condensed_logs(cluster));
 }
 
 fn median(mut times: Vec<f64>) -> f64 {
