@@ -104,6 +104,16 @@ impl Disk {
         self.log.extend(log);
     }
 
+    /// Combines the queued writes into one that has the newest ticket, as the daemon's storage thread does. The
+    /// simulator does so after a slow write, when the queued writes can differ greatly in age.
+    pub(crate) fn merge_queued_writes(&mut self) {
+        let merged = self.writes.drain(..).reduce(|older, newer| match newer.state {
+            Some(_) => newer,
+            None => PendingWrite { ticket: newer.ticket, state: older.state, log: [older.log, newer.log].concat() },
+        });
+        self.writes.extend(merged);
+    }
+
     /// Returns a random duration for the next write.
     pub fn write_duration(&self, rng: &mut Rng) -> Duration {
         match self.mode {

@@ -175,11 +175,13 @@ impl Simulator {
     pub(crate) fn complete_write(&mut self, node: usize) {
         let disk = &mut self.site.hosts[node].disk;
         disk.is_writing = false;
+        let write = disk.writes.pop_front();
         if self.site.now.since(disk.began_at) >= self.site.layout.timing.deadtime / 2 {
             disk.hung_until = self.site.now;
+            disk.merge_queued_writes();
         }
 
-        let Some(write) = disk.writes.pop_front() else { return };
+        let Some(write) = write else { return };
         disk.failed |= disk.mode == crate::disk::DiskMode::Full;
         let (ticket, has_failed) = (write.ticket, disk.failed);
         if has_failed {

@@ -135,8 +135,9 @@ impl Cluster {
     pub(crate) fn evaluate_disk(&mut self, fx: &mut Effects, now: Timestamp, epoch_began_at: Timestamp) {
         let (timeout, stale) = (self.slow_write_timeout(), self.stale_write_threshold());
         let durable = self.durable_ticket;
-        while let Some((_, since)) = self.writes.in_progress.front().copied().filter(|(ticket, _)| *ticket <= durable) {
-            self.writes.in_progress.pop_front();
+        // The driver combines queued writes, and releases all their outputs at once. Those of the oldest have waited longest.
+        if let Some((_, since)) = self.writes.in_progress.front().copied().filter(|(ticket, _)| *ticket <= durable) {
+            self.writes.in_progress.retain(|(ticket, _)| *ticket > durable);
             self.writes.was_slow = now.since(since) >= stale;
             self.writes.failover_contradicted |= self.writes.was_slow && epoch_began_at >= since;
         }

@@ -104,12 +104,13 @@ fn a_start_delayed_by_a_slow_disk_is_dropped_beside_an_unreadable_peer() {
          run 9693us
          wrong-key a on
          kill a
-         disk a slow
          start a
          split b
-         run 4126970us
+         run 1400ms
+         disk a hangs
+         run 600ms
          heal
-         run 770378us",
+         run 15s",
     );
 }
 
