@@ -53,6 +53,7 @@ impl Executor {
         self.mark_dirty(id);
         let Some(resource) = self.resources.get_mut(id) else { return };
         if resource.is_running_action(OpAction::Start) {
+            // A later, harmless change must not hide that the address has expired.
             if !resource.is_lost_while_starting() {
                 resource.pending_change = Some(change);
             }

@@ -326,7 +326,7 @@ impl LocalResource {
         self.op.as_ref().is_some_and(|op| op.action == action)
     }
 
-    /// Returns true if this node has lost its right to an address whose start has not finished.
+    /// Returns true if an address has expired or been withdrawn while its start is still in progress.
     pub(crate) fn is_lost_while_starting(&self) -> bool {
         self.pending_change.is_some_and(AddressChange::ends_ownership)
     }

@@ -135,7 +135,7 @@ impl Cluster {
     pub(crate) fn evaluate_disk(&mut self, fx: &mut Effects, now: Timestamp, epoch_began_at: Timestamp) {
         let (timeout, stale) = (self.slow_write_timeout(), self.stale_write_threshold());
         let durable = self.durable_ticket;
-        // The driver combines queued writes, and releases all their outputs at once. Those of the oldest have waited longest.
+        // The driver combines queued writes and releases all their outputs at once, so the oldest write sets the delay.
         if let Some((_, since)) = self.writes.in_progress.front().copied().filter(|(ticket, _)| *ticket <= durable) {
             self.writes.in_progress.retain(|(ticket, _)| *ticket > durable);
             self.writes.was_slow = now.since(since) >= stale;

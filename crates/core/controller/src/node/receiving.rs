@@ -311,6 +311,7 @@ impl Node {
         if self.cluster.connectivity().probes.was_just_started(now, resource)
             && self.lease.held_addresses(&self.resources).contains(resource)
         {
+            // Replies keep arriving while the start is waiting for a write. Only the first one is logged.
             if !self.resources.executor().is_lost_while_starting(resource) {
                 let text = format!(
                     "Stopping {resource} again on this node: another machine ({hardware}) still uses that address."
