@@ -1,7 +1,7 @@
 //! Builds the headline of a cluster in which a group that should be running is down.
 
 use crate::report::health::root_cause_group;
-use crate::report::risk::{describe_unwritable_nodes, node_names};
+use crate::report::risk::node_names;
 use crate::report::summary::{Headline, clause_about, describe_refused_packets, join_names};
 use crate::report::view::ReportContext;
 use crate::resources::blocked_starts::delayed_operation;
@@ -124,7 +124,7 @@ impl ReportContext<'_> {
             .with_detail(self.drained_node_remedy(cluster_state, spec))
             .with_detail(others)
             .with_detail(describe_running_count(status).filter(|_| is_any_running));
-        Some(headline.with_detail(describe_unwritable_nodes(status)))
+        Some(headline)
     }
 
     /// Returns true if `on_fail block` is in effect for a member. Such a member is not monitored, so it may be running.

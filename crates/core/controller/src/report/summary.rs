@@ -2,6 +2,7 @@
 
 use crate::admin::maintenance::maintenance_notice;
 use crate::cluster::Cluster;
+use crate::report::risk::describe_unwritable_nodes;
 use crate::report::view::ReportContext;
 use hearth_api::{GroupHealth, GroupView, Health, RunState, Status};
 use hearth_forecast::Forecast;
@@ -87,10 +88,16 @@ fn describe_local_groups(status: &Status) -> String {
 impl ReportContext<'_> {
     /// Builds the headline from the most serious problem.
     pub(super) fn build_headline(&self, now: Timestamp, status: &Status, plan: &Plan, forecast: &Forecast) -> Headline {
-        let mut headline = self.local_problem_headline(now, status).unwrap_or_else(|| {
+        // A hung disk can be the cause of any wait. The headline for a failed write already names the disk.
+        let is_disk_hung = self.cluster.cannot_write() && self.cluster.disk_error().is_none();
+        let local_problem = self
+            .local_problem_headline(now, status)
+            .map(|headline| headline.with_detail(describe_unwritable_nodes(status).filter(|_| is_disk_hung)));
+
+        let mut headline = local_problem.unwrap_or_else(|| {
             let outage = self.outage_headline(now, status, plan);
             match (outage, self.decision_blocker()) {
-                (Some(outage), None) => outage,
+                (Some(outage), None) => outage.with_detail(describe_unwritable_nodes(status)),
                 (None, None) => self.risk_headline(now, status, forecast).with_detail(self.disabled_notice(status)),
                 (outage, Some((health, problem))) => {
                     let service = outage
