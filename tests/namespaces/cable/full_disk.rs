@@ -212,6 +212,42 @@ fn r_ledger_3_a_hung_disk_is_reported_by_every_idle_node_and_disturbs_no_service
     }
 }
 
+/// Harm: a failover is waiting for a hung disk, but the status only says that the database is starting.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn r_ledger_3_a_hung_disk_that_delays_a_failover_is_reported_and_the_owner_keeps_the_group() {
+    let database = "#!/bin/sh\ncase $1 in\nstart) touch /run/db /run/db-was-started ;;\nstop) rm -f /run/db ;;\n\
+                    status) if [ -e /run/db ]; then echo running; else echo stopped; exit 3; fi ;;\nesac\n";
+    // The failover must begin before the daemon's own test of the disk counts as hung, which takes at least 3 s.
+    let files = ConfigFiles {
+        ha_cf: "keepalive 50ms\ndeadtime 1500ms\ninitdead 10s\n".into(),
+        haresources: "a db 10.77.0.50/24/eth0\n".into(),
+        scripts: vec![("db".into(), database.into())],
+        ..ConfigFiles::default()
+    };
+    let testbed = Testbed::new_pair(files, ECHO_PORT);
+    run_shell(&testbed, "b", MOUNT_EXT4);
+    let testbed = testbed.start_all();
+    run_shell(&testbed, "b", "rm -f /run/db-was-started");
+
+    let from = testbed.cluster.lab.partition("a", "b").unwrap();
+    let frozen = FrozenDisk(&testbed, "b");
+    run_shell(&testbed, "b", "mountpoint -q /mnt/state && fsfreeze --freeze /mnt/state");
+    testbed.wait_for_status("b", "the failover is waiting for the disk", |status| {
+        status.groups[0].node.as_deref() == Some("b") && status.summary.contains("state disk of b")
+    });
+
+    testbed.cluster.lab.heal().unwrap();
+    testbed.wait_for_status("b", "a is back", |status| status.nodes[0].state != "dead");
+    drop(frozen);
+    testbed.wait_until_settled("a");
+
+    if testbed.cluster.lab.host("b").unwrap().run(&["test", "!", "-e", "/run/db-was-started"]).is_err() {
+        testbed.fail("b started the database, although it was running on a");
+    }
+    assert_eq!(testbed.sample(from, now()).ownership.owner_sequence(), ["a"]);
+}
+
 /// Harm: a node that could never reserve its space looks ready, or needs an operator to restart it after space is freed.
 #[test]
 #[ignore = "needs root: ./run test"]
