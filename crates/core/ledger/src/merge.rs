@@ -3,7 +3,7 @@
 
 use crate::ReplicatedLog;
 use crate::retained::{AbandonedConfig, ChangeStamp, ChangeStamps};
-use hearth_cib::{Author, ClusterState, Entry, MAX_ANCESTORS, PersistentCommand, Rejection, RequestId};
+use hearth_cib::{Author, Capability, ClusterState, Entry, MAX_ANCESTORS, PersistentCommand, Rejection, RequestId};
 use hearth_types::{ConfigVersion, VersionKind};
 use serde::{Deserialize, Serialize};
 
@@ -93,6 +93,14 @@ impl MergePlanner<'_> {
         epoch > self.log.retained.last_shared_epoch
     }
 
+    /// Returns true if this node's own change of the configuration was made on top of everything that happened in `epoch`.
+    /// That is the case if both sides were in a later epoch before that change, even if nothing was decided there.
+    fn was_inherited(&self, epoch: u64) -> bool {
+        let own_change = self.log.retained.stamps.config_change_epoch;
+        let mut shared = self.log.abandoned_epochs().iter().filter(|left| self.cluster_state.descends_from(left));
+        shared.any(|shared| epoch < shared.number && shared.number < own_change)
+    }
+
     /// Adds an entry to the merge plan. Returns false if the cluster state rejects the entry.
     fn add_entry(&mut self, entry: Entry) -> Result<bool, NeedsWireVersion> {
         match self.cluster_state.apply(self.cluster_state.applied.next(), &entry) {
@@ -121,13 +129,15 @@ impl MergePlanner<'_> {
         let has_new_files = missing_versions.iter().any(|version| version.kind.is_installed());
         let has_new_resources = abandoned.digest != digest && !present.replaced_digests.contains(&abandoned.digest);
 
-        let peer_version = present.latest_installed().filter(|version| !abandoned.versions.contains(version));
-        let is_changed_remotely = peer_version.is_some()
+        let has_peer_version = present.latest_installed().is_some_and(|version| !abandoned.versions.contains(version));
+        let mut peer_changes = self.peer_stamps.iter().map(|peer| peer.config_change_epoch);
+        let is_changed_remotely = has_peer_version
             || (digest != abandoned.digest && !abandoned.versions.replaced_digests.contains(&digest))
-            || self.peer_stamps.iter().any(|peer| self.is_after_divergence(peer.config_change_epoch));
+            || peer_changes.any(|epoch| self.is_after_divergence(epoch) && !self.was_inherited(epoch));
         if is_changed_remotely {
             self.merge.has_conflict = is_changed_locally && (has_new_files || has_new_resources);
-            return self.add_uninstalled_versions(&missing_versions, peer_version);
+            let in_force = present.history.iter().rfind(|version| has_peer_version && !version.is_superseded());
+            return self.add_uninstalled_versions(&missing_versions, in_force);
         }
 
         for version in missing_versions {
@@ -167,7 +177,7 @@ impl MergePlanner<'_> {
     }
 
     /// Adds configuration versions to the history without installing them. `in_force` is the version that the current
-    /// epoch uses, if this node has not installed it yet.
+    /// epoch uses, if that epoch has installed a version that this node lacks.
     fn add_uninstalled_versions(
         &mut self,
         versions: &[ConfigVersion],
@@ -181,10 +191,14 @@ impl MergePlanner<'_> {
                 false => ConfigVersion { kind: VersionKind::Saved, ..version.clone() },
             })?;
         }
-        // Nodes install only the last version in the history, so append the version that stays in force once more.
+        // The last version in the history counts as the current one, so append the version that stays in force once more.
         let Some(version) = in_force.filter(|_| !versions.is_empty()) else { return Ok(()) };
         let comment = format!("version {} stays in force", version.number);
-        self.add_version(ConfigVersion { comment, ..version.clone() })
+        // An installed version would replace the resources of a later reload. Only old wire versions need one, because
+        // their nodes do not look past a saved version.
+        let kind =
+            if self.cluster_state.supports(Capability::Verification) { VersionKind::Saved } else { version.kind };
+        self.add_version(ConfigVersion { kind, comment, ..version.clone() })
     }
 
     /// Returns true if this node's retained change to `command` (issuing or withdrawing it) should override the current

@@ -364,6 +364,43 @@ fn of_two_versions_one_is_set_aside_and_the_status_says_so() {
     });
 }
 
+/// Harm: the node that gives way installs the version of its peer, and thereby undoes the reload that followed that version.
+#[test]
+fn a_conflict_does_not_undo_a_later_reload_on_the_node_that_continues() {
+    for_each_separation(|separation, first| {
+        let mut cluster = start_cluster(2);
+        let apply_and_reload: OperatorAction<'_> = &|cluster, node| {
+            apply_variant(cluster, node, 1);
+            cluster.act(&Act::Reload(node, 2));
+            cluster.run(ms(500));
+        };
+        separation.play(&mut cluster, first, apply_and_reload, apply_and_reload);
+        let copies = ["mail", "news"].map(|name| cluster.nodes_running(name).len());
+        assert_eq!(copies, [0, 1], "{separation:?}, {first}\n{}", cluster.report());
+    });
+}
+
+/// Harm: a change that the returning node has already received counts as a conflict, and its own change is set aside.
+#[test]
+fn a_change_survives_a_split_that_follows_a_return_at_once() {
+    for delay in 0..20 {
+        let mut cluster = start_cluster(2);
+        run_command(&mut cluster, A, &stop_billing().issue);
+        cut_power(&mut cluster, B);
+        apply_variant(&mut cluster, A, 1);
+
+        cluster.start(B);
+        cluster.wait_for(ms(5000), "b knows the version", |cluster| {
+            controller_of(cluster, B).cluster_state().is_some_and(|state| !state.versions.history.is_empty())
+        });
+        cluster.run(ms(delay));
+        Separation::Split.play(&mut cluster, A, &|_, _| {}, &|cluster, node| apply_variant(cluster, node, 2));
+
+        assert_eq!(version_comments(&cluster, A).last(), Some(&"files 2"), "{delay}\n{}", cluster.report());
+        assert!(cluster.site.hosts.iter().all(|host| host.variant == 2), "{delay}\n{}", cluster.report());
+    }
+}
+
 /// Harm: a power failure during the merge loses the command, or repeats it after its withdrawal.
 #[test]
 fn a_merge_can_be_interrupted_at_any_moment() {

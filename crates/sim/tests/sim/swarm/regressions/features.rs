@@ -2,7 +2,7 @@
 
 use super::with_script;
 use hearth_sim::run::Run;
-use hearth_sim::swarm::{draw_odd_scripts, draw_run, draw_sparse, play_catching_panics};
+use hearth_sim::swarm::{draw_direct_cable, draw_odd_scripts, draw_run, draw_sparse, play_catching_panics};
 
 #[track_caller]
 fn assert_passes(run: &Run) {
@@ -270,4 +270,9 @@ fn a_replayed_heartbeat_of_an_old_release_does_not_stall_the_protocol_upgrade() 
 #[test]
 fn a_node_keeps_serving_if_only_its_duplicate_was_told_to_stop() {
     assert_passes(&draw_run(7_100_014_815, None));
+}
+
+#[test]
+fn a_version_that_both_sides_of_a_split_know_causes_no_conflict() {
+    assert_passes(&draw_direct_cable(2_462_225_805));
 }
