@@ -266,6 +266,11 @@ impl Simulator {
             SimEvent::ResultsDue { node } => self.deliver_results(node),
             SimEvent::Duties { node, incarnation } => self.on_duties_timer(node, incarnation),
             SimEvent::AddressArrives { ip, node } => _ = self.site.provider_assignments.insert(ip, node),
+            SimEvent::InterfacesFound { node, incarnation, addresses } => {
+                if self.site.hosts[node].incarnation == incarnation {
+                    self.report_interfaces_of(node, addresses);
+                }
+            }
             SimEvent::Install { node, incarnation } => self.attempt_installation(node, incarnation),
             SimEvent::DriverCheck(check) => self.run_driver_monitor(check),
             SimEvent::Probe { node } => self.send_probes(node),

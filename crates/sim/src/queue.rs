@@ -35,6 +35,8 @@ pub enum SimEvent {
     Duties { node: usize, incarnation: u64 },
     /// A provider carries out a node's request for an address.
     AddressArrives { ip: std::net::IpAddr, node: usize },
+    /// A driver has looked up the interfaces of the virtual IPs in the cluster state.
+    InterfacesFound { node: usize, incarnation: u64, addresses: Vec<ResourceId> },
     /// A driver tries to install the latest version of the files.
     Install { node: usize, incarnation: u64 },
     /// A driver repeats a monitor or probe by itself.

@@ -15,8 +15,9 @@ use crate::site::{OperatorCommand, Site};
 use fnv::FnvHasher;
 use hearth_api::Request;
 use hearth_controller::{Controller, Input, Output, Start};
-use hearth_types::{Incarnation, LinkId, NodeIdentity, ResourceId, Timestamp};
+use hearth_types::{Incarnation, LinkId, NodeIdentity, ResourceId, ResourceSpec, Timestamp};
 use hearth_wire::Message;
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::hash::Hasher;
 use std::time::Duration;
@@ -293,12 +294,27 @@ impl Simulator {
         self.feed_input(node, Input::WallClock { boot_ms: boot_ms.max(0) as u64 });
     }
 
-    /// Reports the interface of every virtual IP to a node's daemon.
+    /// Reports the interface of every virtual IP in a node's files to its daemon.
     pub(crate) fn report_address_interfaces(&mut self, node: usize) {
         let model = &self.site.hosts[node].config.resources;
         let specs = model.resources().map(|(_, spec)| spec);
         let addresses: Vec<ResourceId> =
             specs.filter(|spec| spec.address().is_some()).map(|spec| spec.id.clone()).collect();
+        self.report_interfaces_of(node, addresses);
+    }
+
+    /// Looks up the interfaces of those virtual IPs of the cluster state that are missing from a node's files.
+    pub(crate) fn find_other_interfaces(&mut self, node: usize, resources: &[ResourceSpec]) {
+        let host = &self.site.hosts[node];
+        let known: BTreeSet<&ResourceId> = host.config.resources.resources().map(|(_, spec)| &spec.id).collect();
+        let others = resources.iter().filter(|spec| spec.address().is_some() && !known.contains(&spec.id));
+        let addresses: Vec<ResourceId> = others.map(|spec| spec.id.clone()).collect();
+        if !addresses.is_empty() {
+            self.schedule(Duration::ZERO, SimEvent::InterfacesFound { node, incarnation: host.incarnation, addresses });
+        }
+    }
+
+    pub(crate) fn report_interfaces_of(&mut self, node: usize, addresses: Vec<ResourceId>) {
         for resource in addresses {
             self.feed_input(node, Input::AddressInterface { resource, interface: Some("eth0".into()) });
         }

@@ -276,3 +276,8 @@ fn a_node_keeps_serving_if_only_its_duplicate_was_told_to_stop() {
 fn a_version_that_both_sides_of_a_split_know_causes_no_conflict() {
     assert_passes(&draw_direct_cable(2_462_225_805));
 }
+
+#[test]
+fn an_address_that_is_only_in_the_files_of_the_peer_is_withdrawn_without_a_carrier() {
+    assert_passes(&draw_direct_cable(2_462_225_831));
+}
