@@ -62,6 +62,13 @@ impl Checker for NeedlessRestartChecker {
                 if let Act::Feature(_, FeatureAct::Move(group, _)) = act {
                     self.displaced_at.extend(site.nodes().map(|node| ((node, group.as_str().into()), site.now)));
                 }
+                // An earlier move takes effect when its target returns to service.
+                if let Act::Feature(_, FeatureAct::NodeStandby(target, false)) = act {
+                    for node in site.nodes() {
+                        let groups = groups_moved_to(site, node, *target);
+                        self.displaced_at.extend(groups.map(|group| ((node, group.clone()), site.now)));
+                    }
+                }
                 if is_intervention(act) {
                     self.disturbed_at.extend(site.nodes().map(|node| (node, site.now)));
                 }
@@ -195,6 +202,13 @@ fn has_reason_to_leave(site: &Site, node: usize, group: &GroupSpec) -> bool {
         || (host.programs.provider != ProgramMode::Works && has_provider())
         // A slow disk can delay a move for longer than the grace period, so check for pending commands too.
         || site.is_moving_away(node, group)
+}
+
+/// Returns the groups that a move sends to `target`, according to the cluster state of `node`.
+fn groups_moved_to(site: &Site, node: usize, target: usize) -> impl Iterator<Item = &GroupId> {
+    let placements = cluster_state_of(site, node).into_iter().flat_map(|state| state.placements.iter());
+    let name = &site.layout.names[target];
+    placements.filter(move |(_, placement)| placement.to.as_ref() == Some(name)).map(|(group, _)| group)
 }
 
 fn cluster_state_of(site: &Site, node: usize) -> Option<&ClusterState> {

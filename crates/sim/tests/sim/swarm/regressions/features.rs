@@ -281,3 +281,8 @@ fn a_version_that_both_sides_of_a_split_know_causes_no_conflict() {
 fn an_address_that_is_only_in_the_files_of_the_peer_is_withdrawn_without_a_carrier() {
     assert_passes(&draw_direct_cable(2_462_225_831));
 }
+
+#[test]
+fn a_move_that_is_withdrawn_just_after_its_target_returns_may_restart_the_group() {
+    assert_passes(&draw_direct_cable(3_100_000_146));
+}
