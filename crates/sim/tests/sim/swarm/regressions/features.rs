@@ -286,3 +286,8 @@ fn an_address_that_is_only_in_the_files_of_the_peer_is_withdrawn_without_a_carri
 fn a_move_that_is_withdrawn_just_after_its_target_returns_may_restart_the_group() {
     assert_passes(&draw_direct_cable(3_100_000_146));
 }
+
+#[test]
+fn the_survivor_of_a_pair_does_not_yield_to_a_cluster_that_yields_to_it() {
+    assert_passes(&draw_odd_scripts(3_100_007_638, None));
+}
