@@ -294,7 +294,8 @@ impl Node {
             }
             ExecutorOutput::Started(started) => {
                 self.lease.set_started_resources(started);
-                self.fx.boot_note_dirty = true;
+                // The note must precede the starts that it lists. At the end of this input, it could be held behind a write.
+                self.write_boot_note_now();
             }
             ExecutorOutput::OpenFailures(failures) => {
                 self.lease.set_failures(failures);
@@ -401,13 +402,15 @@ impl Node {
 
         // The right to fence must be given up, and noted in /run, before the peer learns of the resignation (R-PAIR-3).
         self.fencing.revoke_right(&mut self.fx);
-        self.fx.boot_note_dirty = true;
-        self.lease.write_boot_note(
-            &self.cluster,
-            &self.resources,
-            &mut self.fx,
-            self.fencing.fencing_right().to_boot_note(),
-        );
+        self.write_boot_note_now();
         send_resignation(&mut self.agreement, &self.cluster, &peer, self.cluster.epoch().cloned());
+    }
+
+    /// Writes the boot note before all further outputs. It is compared again at the end of the input.
+    fn write_boot_note_now(&mut self) {
+        let fencing_right = self.fencing.fencing_right().to_boot_note();
+        self.fx.boot_note_dirty = true;
+        self.lease.write_boot_note(&self.cluster, &self.resources, &mut self.fx, fencing_right);
+        self.fx.boot_note_dirty = true;
     }
 }

@@ -291,3 +291,8 @@ fn a_move_that_is_withdrawn_just_after_its_target_returns_may_restart_the_group(
 fn the_survivor_of_a_pair_does_not_yield_to_a_cluster_that_yields_to_it() {
     assert_passes(&draw_odd_scripts(3_100_007_638, None));
 }
+
+#[test]
+fn a_service_that_started_during_a_slow_write_is_adopted_after_a_restart() {
+    assert_passes(&draw_run(3_360_562_667, None));
+}
