@@ -223,7 +223,7 @@ impl Simulator {
         let host = &mut self.site.hosts[node];
         let incarnation = host.incarnation;
         if matches!(request.action, OpAction::Start | OpAction::Stop) {
-            // The runner kills an unfinished operation of an earlier daemon before it acts on the same resource.
+            // An unfinished operation of an earlier daemon ends with the stop that follows the probe.
             host.ops.retain(|_, op| op.incarnation == incarnation || op.spec.id != spec.id);
         }
 
@@ -276,12 +276,29 @@ impl Simulator {
         self.schedule(duration, SimEvent::OpDone { node, key });
     }
 
+    /// Returns true if `op` probes a script of which an earlier daemon has left an action running (R-TAKE-4).
+    fn awaits_earlier_action(&self, node: usize, op: &RunningOp) -> bool {
+        let is_left_over = |other: &RunningOp| {
+            other.incarnation != op.incarnation
+                && other.spec.id == op.spec.id
+                && !matches!(other.action, OpAction::Probe | OpAction::Monitor)
+        };
+        let is_script_probe = op.action == OpAction::Probe && op.spec.address().is_none() && !op.cancelled;
+        let host = &self.site.hosts[node];
+        is_script_probe && op.incarnation == host.incarnation && host.ops.values().any(is_left_over)
+    }
+
     /// Applies the effect of an operation, and reports the outcome if the daemon that requested it is still the current
     /// one.
     pub(crate) fn finish_operation(&mut self, node: usize, key: u64) {
         let (now, mutant) = (self.site.now, self.site.mutant);
         if !self.site.hosts[node].is_kernel_running() {
             return;
+        }
+        let has_time = |op: &RunningOp| now.since(op.began_at) < op.spec.timeouts.monitor;
+        let is_blocked = self.site.hosts[node].ops.get(&key).is_some_and(|op| self.awaits_earlier_action(node, op));
+        if is_blocked && self.site.hosts[node].ops.get(&key).is_some_and(has_time) {
+            return self.schedule(ms(20), SimEvent::OpDone { node, key });
         }
         let Some(op) = self.site.hosts[node].ops.remove(&key) else { return };
 
@@ -291,6 +308,10 @@ impl Simulator {
         let is_check = matches!(op.action, OpAction::Probe | OpAction::Monitor);
         let false_status = host.agents.false_address_status(&op.spec.id).filter(|_| is_check);
         let outcome = match (mutant, op.action) {
+            _ if is_blocked => {
+                self.site.failed_agents.insert(op.spec.id.clone());
+                OpOutcome::Failed { code: None, message: "an action of the previous daemon is still running".into() }
+            }
             _ if is_service(&op.spec) => self.end_service_op(node, &op),
             (Some(Mutant::StopLies), OpAction::Stop) if is_script => OpOutcome::Ok,
             // The resource has arrived by migration, and this node has never started it.

@@ -135,13 +135,6 @@ impl Simulator {
     /// Returns the outcome of a probe or monitor.
     fn check_service(&mut self, node: usize, action: OpAction, spec: &ResourceSpec) -> OpOutcome {
         let (instance, host) = (instance_of(node, spec), &self.site.hosts[node]);
-        let is_left_over = |op: &RunningOp| {
-            op.incarnation != host.incarnation && op.spec.id == spec.id && self::agent_action(op).is_some()
-        };
-        if host.ops.values().any(is_left_over) {
-            return failed_outcome(None, "an action of the previous daemon is still running");
-        }
-
         let is_false_alarm = self.site.mutant == Some(Mutant::MonitorsFail) && action == OpAction::Monitor;
         let outcome = match host.kernel.services.get(&instance.name) {
             _ if is_false_alarm => return OpOutcome::NotRunning,

@@ -81,7 +81,8 @@ impl Agents {
 
     /// Runs one operation. Always returns, at the latest after its time limit, plus the grace period of a script
     /// that must be killed, plus, for a stop, the escalation stages of R-TAKE-8 ([`script::MAX_STOP_OVERRUN`]). The
-    /// limit is `request.timeout`, but a start or planned stop may outlast a timeout that is only the default.
+    /// limit is `request.timeout`, but a start or planned stop may outlast a timeout that is only the default. A probe
+    /// may first wait as long again for an action of the previous daemon.
     ///
     /// A start whose `not_after` has passed fails without doing anything (R-LEASE-5). Any number of operations may run
     /// concurrently. Operations on the same script resource wait for each other, and the wait counts neither towards

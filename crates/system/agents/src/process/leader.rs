@@ -22,16 +22,23 @@ impl GroupLeader {
         ProcessStat::try_read(pid.as_raw()).map(|stat| GroupLeader { pid: stat.pid, start_time: stat.start_time })
     }
 
-    /// Waits until the leader has exited. After `timeout`, kills its whole group, as its parent would have done.
-    pub async fn wait_or_terminate(self, timeout: Duration) {
+    /// Waits until the leader has exited. Returns false if it is still running after `timeout`.
+    pub(crate) async fn wait(self, timeout: Duration) -> bool {
         let deadline = Instant::now() + timeout;
         while ProcessStat::try_read(self.pid).is_some_and(|stat| stat.start_time == self.start_time && stat.is_alive())
         {
             if Instant::now() >= deadline {
-                terminate_group(Pid::from_raw(self.pid), SIGTERM_GRACE).await;
-                return;
+                return false;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        true
+    }
+
+    /// Waits until the leader has exited. After `timeout`, kills its whole group, as its parent would have done.
+    pub async fn wait_or_terminate(self, timeout: Duration) {
+        if !self.wait(timeout).await {
+            terminate_group(Pid::from_raw(self.pid), SIGTERM_GRACE).await;
         }
     }
 }

@@ -146,15 +146,18 @@ pub(crate) async fn run_with_spawn_callback(
     run_boxed(invocation, None, Cancel::never(), Some(on_spawn)).await
 }
 
-/// Runs a child like [`run`], for a script that leaves a service running. The child starts in the service's control
+/// Runs an action of a script like [`run`], and passes the child to `on_spawn` first.
+///
+/// `processes` is given for an action that leaves a service running. The child then starts in the service's control
 /// group, without the limits of this process. On a timeout or cancellation, every process that it started is killed, in
 /// any session. That may take twice the grace period.
-pub async fn run_service(
+pub(crate) async fn run_action(
     invocation: &Invocation,
-    processes: &ProcessTracker,
+    processes: Option<&ProcessTracker>,
     cancel: Cancel,
+    on_spawn: OnSpawn<'_>,
 ) -> Result<ProcessResult, SpawnError> {
-    run_boxed(invocation, Some(processes), cancel, None).await
+    run_boxed(invocation, processes, cancel, Some(on_spawn)).await
 }
 
 type RunFuture<'a> = Pin<Box<dyn Future<Output = Result<ProcessResult, SpawnError>> + Send + 'a>>;

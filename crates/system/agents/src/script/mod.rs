@@ -3,6 +3,7 @@
 mod absent;
 mod bus;
 mod drop_ins;
+mod earlier_call;
 mod environment;
 mod file;
 mod find;
@@ -233,6 +234,9 @@ async fn run_agent(
     };
     let request = &OpRequest { timeout, ..instance.as_ref().unwrap_or(request).clone() };
     let operation = ScriptOperation { scripts, request, time_limit, script, source, processes, record, service };
+    if let Some(outcome) = operation.settle_earlier_call(cancel).await {
+        return Ok(outcome);
+    }
     if instance.is_some() {
         return operation.mask_probe_failure(role::run(&operation, cancel, remark).await).await;
     }
@@ -276,6 +280,11 @@ pub(crate) async fn main_processes(scripts: &Scripts, resource: &ResourceSpec) -
     Some(leaders)
 }
 
+/// Returns true if an action may leave processes of the service running. Some agents restart the service to change its role.
+fn may_start_service(action: &str) -> bool {
+    matches!(action, "start" | "promote" | "demote" | "notify" | "migrate_from" | "reload" | "reload-agent")
+}
+
 impl ScriptOperation<'_> {
     /// Calls the script once with `action` as its last argument.
     async fn invoke(&self, action: &str, timeout: Duration, cancel: &Cancel) -> Result<ProcessResult, OpOutcome> {
@@ -293,12 +302,14 @@ impl ScriptOperation<'_> {
 
         let invocation =
             Invocation { program: self.script.path.clone(), args, env, stdin: None, timeout, grace: SIGTERM_GRACE };
-        let finished = match action {
-            // Some agents restart the service to change its role.
-            "start" | "promote" | "demote" | "notify" | "migrate_from" | "reload" | "reload-agent" => {
-                process::run_service(&invocation, &self.processes, cancel.clone()).await
-            }
-            _ => process::run(&invocation, cancel.clone()).await,
+        let finished = if action == "status" {
+            process::run(&invocation, cancel.clone()).await
+        } else {
+            let processes = may_start_service(action).then_some(&self.processes);
+            let mut on_spawn = |leader| self.note_call(action, leader);
+            let finished = process::run_action(&invocation, processes, cancel.clone(), &mut on_spawn).await;
+            self.forget_call();
+            finished
         };
 
         let finished = finished.map_err(|error| spawn_failure_outcome(&error))?;

@@ -296,3 +296,9 @@ fn the_survivor_of_a_pair_does_not_yield_to_a_cluster_that_yields_to_it() {
 fn a_service_that_started_during_a_slow_write_is_adopted_after_a_restart() {
     assert_passes(&draw_run(3_360_562_667, None));
 }
+
+#[test]
+fn a_service_is_not_adopted_while_a_stop_of_the_previous_daemon_is_running() {
+    assert_passes(&draw_odd_scripts(3_360_557_381, None));
+    assert_passes(&draw_odd_scripts(3_360_558_920, None));
+}
