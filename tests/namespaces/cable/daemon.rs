@@ -1,7 +1,8 @@
 //! The owner's daemon is killed, or somebody tries to remove its address gate.
 
-use crate::testbed::{DEADTIME, MAX_GAP_WITHOUT_OUTAGE, TIMEOUT, Testbed, measure_fault, ms};
-use hearth_lab::{now, wait_until};
+use crate::apply::read_config;
+use crate::testbed::{DEADTIME, ECHO_PORT, MAX_GAP_WITHOUT_OUTAGE, TIMEOUT, Testbed, measure_fault, ms};
+use hearth_lab::{ConfigFiles, now, wait_until};
 use std::time::Duration;
 
 /// R-LEAVE-2, R-TAKE-4: the lease outlasts the restart, and the running resources are adopted.
@@ -48,6 +49,30 @@ fn daemon_pids(testbed: &Testbed) -> Vec<i32> {
         processes.iter().filter(|process| process.name == "hearthd").map(|process| process.pid).collect();
     pids.sort_unstable();
     pids
+}
+
+/// R-TAKE-4: the next daemon waits for the stop script. Otherwise it would adopt the service, which then goes down.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn service_is_started_again_if_the_daemon_is_killed_during_its_stop() {
+    let script = "#!/bin/sh\ncase $1 in start) touch /run/db ;;\n\
+                  stop) sleep 0.2; echo stopping >>/mnt/ha.d/log; sleep 2; rm -f /run/db ;;\n\
+                  *) [ -e /run/db ] && echo running && exit; echo stopped; exit 3 ;; esac\n\
+                  echo $1 >>/mnt/ha.d/log\n";
+    let (haresources, scripts) = ("a 10.77.0.50/24/eth0 db\n".into(), vec![("db".into(), script.into())]);
+    let testbed =
+        Testbed::new_pair(ConfigFiles { haresources, scripts, ..ConfigFiles::default() }, ECHO_PORT).start_all();
+    let log_when = |is_complete: fn(&str) -> bool| {
+        let log = || Some(read_config(&testbed, "a", "log")).filter(|log| is_complete(log));
+        wait_until(TIMEOUT, Duration::from_millis(10), log).unwrap_or_else(|| testbed.fail("the script was not called"))
+    };
+
+    testbed.run_command("a", &["resource", "restart", "db", "--no-wait"]);
+    log_when(|log| log.contains("stopping"));
+    testbed.cluster.lab.kill_daemon("a", false).unwrap();
+
+    assert_eq!(log_when(|log| log.matches("start").count() == 2), "start\nstopping\nstop\nstart\n");
+    testbed.wait_for_status("a", "nothing has failed", |status| status.health == "ok" && status.failures.is_empty());
 }
 
 /// R-LEASE-8: no process renews the address gate, so the kernel closes it when the lease ends.
