@@ -101,6 +101,10 @@ impl JournalChecker {
 
     pub(super) fn record_start(&mut self, instance: &Instance) {
         self.activity.starts.push((self.now, instance.clone()));
+        // A vacant promoted role is tried again after a delay. That changes the placement as `hearth clear` would.
+        if instance.role == Role::Promoted && self.failed_promotions.contains(&(instance.name.clone(), instance.node)) {
+            self.activity.mobility = Mobility::All;
+        }
     }
 
     pub(super) fn record_stop(&mut self, instance: &Instance) {

@@ -385,6 +385,9 @@ impl JournalChecker {
                 state.phase = InstancePhase::Up;
                 self.activity.completed_starts.push((self.now, instance.clone()));
                 self.forget_unnoticed_gap(instance);
+                if instance.role == Role::Promoted {
+                    self.failed_promotions.remove(&(instance.name.clone(), instance.node));
+                }
                 if !was_busy {
                     self.activity.failed_instances.insert(instance.clone());
                 }

@@ -51,6 +51,14 @@ impl CrmDesign {
 }
 
 impl JournalChecker {
+    /// Returns true if two top-level resources both need one that has failed in this episode. The next start of either
+    /// then waits for the stop of the other.
+    fn has_common_failed_predecessor(&self, one: &str, other: &str) -> bool {
+        let mut failed =
+            self.activity.failed_instances.iter().filter_map(|instance| self.design.primitive(&instance.name));
+        failed.any(|(unit, _)| [one, other].iter().all(|later| self.design.is_needed_by(&unit.name, later)))
+    }
+
     pub(super) fn check_sequences(
         &self,
         instance: &Instance,
@@ -77,6 +85,9 @@ impl JournalChecker {
             binding.filter_map(|constraint| Some((constraint, self.design.awaited_action(constraint, unit, action)?)));
         waits.find_map(|(constraint, awaited)| {
             let (name, phase, same_node) = awaited;
+            if action == AgentAction::Stop && self.has_common_failed_predecessor(name, &unit.name) {
+                return None;
+            }
             let (other, _) = self.states.iter().find(|(other, state)| {
                 let is_member = self.design.primitive(&other.name).is_some_and(|(unit, _)| unit.name == name);
                 (is_member && other.role == Role::Started && state.phase == phase)

@@ -179,6 +179,8 @@ const AS_DRAWN: &[(u64, &str)] = &[
     (4_300_019_370, "a demotion overlaps a reload"),
     (4_300_019_611, "adopting two primaries moves one of them"),
     (3_667_681_936, "after a blackout, a dependent does not wait for a group whose last member is disabled"),
+    (3_653_877_263, "the checker expects a stop to wait for a start whose predecessor is waiting for that stop"),
+    (3_653_878_314, "the checker finds no cause for a move that follows the retry of a failed promotion"),
 ];
 
 const WITH_LOST_SCORES: &[(u64, &str)] = &[
