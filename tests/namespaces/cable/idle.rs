@@ -19,9 +19,11 @@ const DEFAULT_KEEPALIVE_MS: u64 = 200;
 /// The limits for an idle owner with the default timing, including its supervisor.
 const MAX_CPU_MS_PER_S: f64 = 3.0;
 const MAX_RESIDENT_MB: f64 = 16.0;
-/// The limit for the wake-ups per second of all threads at [`TEST_KEEPALIVE_MS`]: 20 for the local heartbeats, 20 to 40 for the
-/// peer's (whose two packets may arrive together or separately), and 2 for the recording.
-const MAX_WAKEUPS_PER_S: f64 = 65.0;
+/// The limit for the wake-ups per second that heartbeats cause at [`TEST_KEEPALIVE_MS`]: 20 for the local ones, and 20 to 40 for
+/// the peer's, whose two packets may arrive together or separately.
+const MAX_HEARTBEAT_WAKEUPS_PER_S: f64 = 63.0;
+/// The wake-ups per second for the recording, which do not depend on the keepalive.
+const OTHER_WAKEUPS_PER_S: f64 = 2.0;
 /// The heartbeats per second at [`TEST_KEEPALIVE_MS`]: 20 on each of two networks.
 const HEARTBEATS_PER_S: f64 = 40.0;
 /// The packets per second for neighbour discovery, which do not depend on the keepalive.
@@ -125,8 +127,8 @@ fn record_and_check(role: &str, before: &ResourceUsage, after: &ResourceUsage, k
     }
 
     assert_eq!(after.processes, 2, "only the daemon and its supervisor should be running");
-    let (max_wakeups, max_packets) =
-        (MAX_WAKEUPS_PER_S * rate_factor, HEARTBEATS_PER_S * rate_factor + OTHER_PACKETS_PER_S);
+    let max_wakeups = MAX_HEARTBEAT_WAKEUPS_PER_S * rate_factor + OTHER_WAKEUPS_PER_S;
+    let max_packets = HEARTBEATS_PER_S * rate_factor + OTHER_PACKETS_PER_S;
     assert!(wakeups <= max_wakeups, "{role}: {wakeups:.1} wakes/s, the limit is {max_wakeups}");
     assert!(packets <= max_packets, "{role}: {packets:.1} packets/s, the limit is {max_packets}");
 }
