@@ -93,8 +93,8 @@ impl MergePlanner<'_> {
         epoch > self.log.retained.last_shared_epoch
     }
 
-    /// Returns true if this node's own change of the configuration was made on top of everything that happened in `epoch`.
-    /// That is the case if both sides were in a later epoch before that change, even if nothing was decided there.
+    /// Returns true if this node knew every change of `epoch` when it changed the configuration itself. A later epoch
+    /// that both sides have shared proves this, even if no entry was decided in that epoch.
     fn was_inherited(&self, epoch: u64) -> bool {
         let own_change = self.log.retained.stamps.config_change_epoch;
         let mut shared = self.log.abandoned_epochs().iter().filter(|left| self.cluster_state.descends_from(left));

@@ -173,7 +173,7 @@ impl EpochState {
         }
         if !cluster.has_three_or_more_nodes() {
             // The other node of this pair has formed a cluster with a third node. Both sides would otherwise wait for ever.
-            // That cluster yields by itself if it has no majority, and both sides must not yield.
+            // A cluster without a majority yields to this node, so this node must not yield to it.
             let is_outvoted =
                 cluster.is_sole_voter() && heartbeat.voters.len() > 1 && is_contending(cluster, heartbeat);
             return is_outvoted.then(|| format!("Only this node still has the old cluster state (epoch {epoch})"));

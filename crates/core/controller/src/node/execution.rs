@@ -406,7 +406,7 @@ impl Node {
         send_resignation(&mut self.agreement, &self.cluster, &peer, self.cluster.epoch().cloned());
     }
 
-    /// Writes the boot note before all further outputs. It is compared again at the end of the input.
+    /// Writes the boot note before all further outputs. The note stays dirty, because the rest of the input may change it.
     fn write_boot_note_now(&mut self) {
         let fencing_right = self.fencing.fencing_right().to_boot_note();
         self.fx.boot_note_dirty = true;

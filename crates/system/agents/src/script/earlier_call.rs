@@ -43,7 +43,7 @@ impl ScriptOperation<'_> {
 
     /// Removes the note of a call that has ended.
     pub(super) fn forget_call(&self) {
-        // A note that stays behind is harmless, because its process no longer exists.
+        // An error is harmless, because a note is ignored once its process has exited.
         let _ = fs::remove_file(self.call_path());
     }
 
@@ -55,7 +55,7 @@ impl ScriptOperation<'_> {
         }
         let Call { action, leader } = Call::parse(&fs::read_to_string(self.call_path()).ok()?)?;
         if self.request.action == OpAction::Stop {
-            // Any other call counts among the processes of the service, which the stop ends in its own order.
+            // A call that may start the service counts as one of its processes. The stop ends those after its script.
             if !may_start_service(&action) {
                 leader.wait_or_terminate(Duration::ZERO).await;
             }
