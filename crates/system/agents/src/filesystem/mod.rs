@@ -9,6 +9,7 @@
 //! be unmounted.
 
 mod disk;
+mod helper;
 mod holders;
 mod mount;
 mod namespaces;
@@ -120,6 +121,9 @@ pub async fn run(
 ) -> OpOutcome {
     let deadline = Instant::now() + timeout;
     let work = async {
+        if let Some(outcome) = helper::settle_earlier_call(mount, action, timeout).await {
+            return Ok(outcome);
+        }
         match action {
             OpAction::Probe => probe(mount, false).await,
             OpAction::Monitor => probe(mount, true).await,
@@ -195,7 +199,7 @@ fn mounted_elsewhere_error(mount: &Mount, entry: &MountEntry) -> anyhow::Error {
 
 /// Inspects a mount off the async threads, because resolving a name may block on a disk.
 async fn query_status(mount: &Mount) -> Result<MountStatus> {
-    if mount::is_hanging(&mount.directory).await {
+    if helper::is_hanging(&mount.directory).await {
         bail!("an earlier attempt to mount {} is still hanging in the kernel", mount.describe());
     }
     let source = source::resolve_source(mount).await?;

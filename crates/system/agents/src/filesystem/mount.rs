@@ -1,17 +1,15 @@
 //! The start operation, which mounts the file system.
 
+use super::helper::{self, PendingMount};
 use super::source::{MountSource, SourceKind};
 use super::{Mount, MountState, mounted_elsewhere_error, prepare, query_status, run_blocking, system_program};
 use crate::operation::format_duration;
-use crate::process::{self, GroupLeader, Termination, procfs};
+use crate::process::Termination;
 use anyhow::{Result, anyhow, bail};
 use hearth_types::OpOutcome;
 use nix::errno::Errno;
 use nix::mount::MsFlags;
-use nix::unistd::Pid;
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// The options that mount(8) turns into flags: the name, the flag, and whether the option sets or clears the flag.
@@ -75,68 +73,8 @@ const HELPER_ONLY_TYPES: &[&str] =
 const DEVICE_APPEAR_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of retries of a mount whose disk is busy.
 const BUSY_RETRIES: u32 = 10;
-/// The time that the mount call of an abandoned start has to return. Without it, the stop that follows a cancelled start
-/// would fail, which may get the node fenced.
-const PENDING_TIMEOUT: Duration = Duration::from_secs(2);
-const PENDING_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The longest interval between two checks for a killed helper, each of which reads all of /proc.
-const MAX_HELPER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The OCF exit code for "not installed", which is reported if the device does not exist on this node.
 pub(super) const NOT_INSTALLED: i32 = 5;
-
-/// The mount points with a mount call that has not returned. An abandoned start may still succeed, so the state of such
-/// a mount point is unknown until the call returns.
-static PENDING_MOUNTS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
-
-/// Waits up to [`PENDING_TIMEOUT`] for a mount call on this mount point to return. Returns true if the call is hanging.
-pub(super) async fn is_hanging(directory: &Path) -> bool {
-    let deadline = Instant::now() + PENDING_TIMEOUT;
-    while PENDING_MOUNTS.lock().unwrap_or_else(PoisonError::into_inner).contains(directory) {
-        if Instant::now() >= deadline {
-            return true;
-        }
-        tokio::time::sleep(PENDING_POLL_INTERVAL).await;
-    }
-    false
-}
-
-/// A guard that keeps a mount point in [`PENDING_MOUNTS`] until it is dropped.
-struct PendingMount(PathBuf);
-
-impl PendingMount {
-    fn new(directory: &Path) -> PendingMount {
-        PENDING_MOUNTS.lock().unwrap_or_else(PoisonError::into_inner).insert(directory.to_path_buf());
-        PendingMount(directory.to_path_buf())
-    }
-}
-
-impl Drop for PendingMount {
-    fn drop(&mut self) {
-        PENDING_MOUNTS.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.0);
-    }
-}
-
-/// A guard that keeps a mount point pending after it is dropped, until the process group of mount(8) is gone. A helper
-/// that was killed on a timeout or cancellation may be stuck in the kernel, and may still complete the mount.
-struct HelperGuard {
-    pending: Option<PendingMount>,
-    group: Option<Pid>,
-}
-
-impl Drop for HelperGuard {
-    fn drop(&mut self) {
-        let (Some(group), Ok(runtime)) = (self.group, tokio::runtime::Handle::try_current()) else { return };
-        let pending = self.pending.take();
-        runtime.spawn(async move {
-            let mut backoff = PENDING_POLL_INTERVAL;
-            while procfs::is_group_alive(group) {
-                tokio::time::sleep(backoff).await;
-                backoff = MAX_HELPER_POLL_INTERVAL.min(backoff * 2);
-            }
-            drop(pending);
-        });
-    }
-}
 
 /// Mounts the file system. Succeeds if it is already mounted.
 pub(super) async fn start(mount: &Mount, deadline: Instant) -> Result<OpOutcome> {
@@ -289,14 +227,7 @@ async fn mount_by_helper(mount: &Mount, source: &MountSource, deadline: Instant)
         bail!("mounting {} needs mount(8), which is not installed", mount.describe());
     };
 
-    let mut guard = HelperGuard { pending: Some(PendingMount::new(&mount.directory)), group: None };
-    let mut on_spawn = |leader: GroupLeader| guard.group = Some(Pid::from_raw(leader.pid));
-    let finished = process::run_with_spawn_callback(&invocation, &mut on_spawn).await?;
-    if finished.termination != (Termination::TimedOut { all_exited: false }) {
-        // A process that remains after mount(8) has ended, such as a FUSE server, belongs to the mount.
-        guard.group = None;
-    }
-
+    let finished = helper::run(mount, "mount", &invocation).await?;
     match finished.termination {
         Termination::Exited(0) => Ok(()),
         Termination::Exited(code) => {

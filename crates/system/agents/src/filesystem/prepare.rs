@@ -1,9 +1,8 @@
 //! Prepares a mount: the mount point, the disk's cache, and fsck where the file system has no journal.
 
 use super::source::{self, MountSource, SourceKind};
-use super::{Mount, run_blocking, system_program, table};
-use crate::cancel::Cancel;
-use crate::process::{self, Termination};
+use super::{Mount, helper, run_blocking, system_program, table};
+use crate::process::Termination;
 use anyhow::{Context, Result, bail};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, PosixFadviseAdvice, open, posix_fadvise};
@@ -105,16 +104,16 @@ async fn fsck(mount: &Mount, disk: &Path, deadline: Instant) -> Result<()> {
         return Ok(());
     }
 
-    run_fsck(&disk.display().to_string(), &fstype, deadline)
+    run_fsck(mount, &disk.display().to_string(), &fstype, deadline)
         .await
         .with_context(|| format!("{} was not mounted", mount.describe()))
 }
 
-async fn run_fsck(disk: &str, fstype: &str, deadline: Instant) -> Result<()> {
+async fn run_fsck(mount: &Mount, disk: &str, fstype: &str, deadline: Instant) -> Result<()> {
     let remaining = deadline.saturating_duration_since(Instant::now());
     let invocation = system_program("fsck", &["-T", "-t", fstype, disk, "--", "-p"], remaining)
         .context("fsck(8) is not installed; install it, or set run_fsck=no")?;
-    let finished = process::run(&invocation, Cancel::never()).await?;
+    let finished = helper::run(mount, "fsck", &invocation).await?;
     match finished.termination {
         Termination::Exited(code) if code < FSCK_UNCORRECTED => Ok(()),
         Termination::Exited(code) => {

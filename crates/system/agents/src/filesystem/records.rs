@@ -101,6 +101,11 @@ fn no_force_marker(dir: &Path, mount: &Mount) -> PathBuf {
     record_path(dir, mount).with_extension("spare")
 }
 
+/// Returns the path of the file that notes a running helper program.
+pub(super) fn call_path(mount: &Mount) -> Option<PathBuf> {
+    RECORD_DIR.get().map(|dir| record_path(dir, mount).with_extension("call"))
+}
+
 fn boot_id() -> Result<String> {
     let path = "/proc/sys/kernel/random/boot_id";
     Ok(fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?.trim().to_string())

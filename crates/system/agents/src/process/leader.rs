@@ -22,11 +22,14 @@ impl GroupLeader {
         ProcessStat::try_read(pid.as_raw()).map(|stat| GroupLeader { pid: stat.pid, start_time: stat.start_time })
     }
 
+    pub(super) fn is_alive(self) -> bool {
+        ProcessStat::try_read(self.pid).is_some_and(|stat| stat.start_time == self.start_time && stat.is_alive())
+    }
+
     /// Waits until the leader has exited. Returns false if it is still running after `timeout`.
-    pub(crate) async fn wait(self, timeout: Duration) -> bool {
+    pub(super) async fn wait(self, timeout: Duration) -> bool {
         let deadline = Instant::now() + timeout;
-        while ProcessStat::try_read(self.pid).is_some_and(|stat| stat.start_time == self.start_time && stat.is_alive())
-        {
+        while self.is_alive() {
             if Instant::now() >= deadline {
                 return false;
             }

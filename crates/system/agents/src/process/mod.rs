@@ -3,6 +3,7 @@
 //! Processes that remain after the child exits by itself are left alone, because they are the service (R-LEAVE-2). If
 //! the child times out, its whole process group is killed (R-TAKE-8).
 
+mod call;
 mod capture;
 pub mod cgroup;
 mod launcher;
@@ -14,6 +15,7 @@ pub(crate) mod reason;
 mod tracker;
 mod watch;
 
+pub(crate) use call::Call;
 pub use leader::GroupLeader;
 pub use program::run_program;
 pub use reaper::{Reaper, become_subreaper};
@@ -139,14 +141,6 @@ pub async fn run(invocation: &Invocation, cancel: Cancel) -> Result<ProcessResul
 pub type OnSpawn<'a> = &'a mut (dyn FnMut(GroupLeader) + Send);
 
 /// Runs a child like [`run`], and passes it to `on_spawn` first.
-pub(crate) async fn run_with_spawn_callback(
-    invocation: &Invocation,
-    on_spawn: OnSpawn<'_>,
-) -> Result<ProcessResult, SpawnError> {
-    run_boxed(invocation, None, Cancel::never(), Some(on_spawn)).await
-}
-
-/// Runs an action of a script like [`run`], and passes the child to `on_spawn` first.
 ///
 /// `processes` is given for an action that leaves a service running. The child then starts in the service's control
 /// group, without the limits of this process. On a timeout or cancellation, every process that it started is killed, in

@@ -1,7 +1,8 @@
 //! Runs a program whose only result is success or failure, such as an alert script or a hook.
 
 use super::reason::{extract_reason, reason_suffix};
-use super::{Invocation, OnSpawn, run_with_spawn_callback};
+use super::{Invocation, OnSpawn, run_action};
+use crate::cancel::Cancel;
 use anyhow::{Result, bail};
 use std::ffi::OsString;
 use std::path::Path;
@@ -23,7 +24,7 @@ pub async fn run_program(
     on_spawn: OnSpawn<'_>,
 ) -> Result<String> {
     let invocation = Invocation { program: program.to_owned(), args, env, stdin: None, timeout, grace: GRACE };
-    let finished = run_with_spawn_callback(&invocation, on_spawn).await?;
+    let finished = run_action(&invocation, None, Cancel::never(), on_spawn).await?;
     match finished.exit_code("the program", timeout)? {
         0 => Ok(extract_reason(&finished.output)),
         code => bail!("the program exited with {code}{}", reason_suffix(&finished)),

@@ -306,9 +306,9 @@ impl ScriptOperation<'_> {
             process::run(&invocation, cancel.clone()).await
         } else {
             let processes = may_start_service(action).then_some(&self.processes);
-            let mut on_spawn = |leader| self.note_call(action, leader);
+            let mut on_spawn = |leader| process::Call::note(&self.call_path(), action, leader);
             let finished = process::run_action(&invocation, processes, cancel.clone(), &mut on_spawn).await;
-            self.forget_call();
+            process::Call::forget(&self.call_path());
             finished
         };
 
