@@ -15,8 +15,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
-/// Time that `systemctl` has for a query.
+/// The time that `systemctl` has for a query, even after the operation's deadline.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest time for one query, which is also how long `systemctl` waits for systemd.
+const MAX_QUERY_TIMEOUT: Duration = Duration::from_secs(25);
 /// Limits the concurrent queries by `systemctl`: systemd responds to one at a time, and the last of hundreds would time out.
 static QUERY_PERMITS: Semaphore = Semaphore::const_new(4);
 
@@ -196,7 +198,8 @@ impl SystemdClient {
         // Query in chunks, because only the last 64 KiB of a program's output are kept.
         for names in names.chunks(16) {
             let _permit = QUERY_PERMITS.acquire().await;
-            let output = self.systemctl(&[&["show", properties.as_str()], names].concat(), QUERY_TIMEOUT).await?;
+            let timeout = Duration::from_secs(self.time_left().as_secs()).clamp(QUERY_TIMEOUT, MAX_QUERY_TIMEOUT);
+            let output = self.systemctl(&[&["show", properties.as_str()], names].concat(), timeout).await?;
             let found = output.split("\n\n").map(UnitState::parse).collect::<io::Result<Vec<UnitState>>>()?;
             if found.len() != names.len() {
                 return Err(io::Error::other("the response is incomplete"));

@@ -14,7 +14,7 @@ const MOCK_SYSTEMCTL: &str = r#"
 becomes() { flock "$SITE/lock" sed -i --follow-symlinks "s/^ActiveState=.*/ActiveState=$1/" "$SITE/$2"; }
 ends() { [ -e "$SITE/main" ] || return 0; read -r main <"$SITE/main"; kill "$main"; while grep -q 'State:.[^Z]' "/proc/$main/status"; do sleep 0.05; done; }
 case $1 in
-show) shift 2; echo "$*" >>"$SITE/asked"; first=; for unit; do
+show) shift 2; echo "$*" >>"$SITE/asked"; [ ! -e "$SITE/overloaded" ] || sleep 5.5; first=; for unit; do
         [ -z "$first" ] || echo; first=no
         [ ! -L "$SITE/$unit" ] || unit=$(readlink "$SITE/$unit")
         echo "Id=$unit"; cat "$SITE/$unit" 2>/dev/null || printf 'LoadState=not-found\nActiveState=inactive\n'

@@ -39,6 +39,15 @@ async fn unit_may_be_active_while_systemd_is_unresponsive() {
     }
 }
 
+/// Harm: an overloaded node is fenced for a failed stop, although systemd would have responded within the stop's timeout.
+#[tokio::test]
+async fn a_slow_systemd_has_the_time_of_the_operation() {
+    let site = site_with_units(&[("db.service", "ActiveState=inactive")]);
+    fs::write(site.file("overloaded"), "").expect("a file");
+    let stop = with_timeout(unit_request(OpAction::Stop, "systemd:db"), Duration::from_secs(60));
+    assert_eq!(site.run(stop).await, OpOutcome::Ok);
+}
+
 #[tokio::test]
 async fn stop_fails_if_systemd_becomes_unresponsive() {
     for name in ["systemd:db", "db"] {
