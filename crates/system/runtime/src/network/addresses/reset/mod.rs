@@ -14,11 +14,13 @@ use hearth_config::Config;
 use hearth_controller::{AddressDuties, AddressRole};
 use hearth_types::{Incarnation, ResourceId};
 use incoming::ClientResetter;
-use nix::sys::socket::{setsockopt, sockopt};
+use nix::poll::{PollFd, PollFlags, ppoll};
+use nix::sys::socket::{MsgFlags, recv, setsockopt, sockopt};
 use outgoing::ConnectionPublisher;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::net::UnixDatagram;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -122,14 +124,21 @@ impl ResetHandle {
     }
 }
 
+/// Waits for a datagram until `due`, and returns its length. A timeout of the socket would end only at a later tick of the
+/// kernel, which more than doubles a pause of 5 ms.
+fn receive_until(socket: &UnixDatagram, buffer: &mut [u8], due: Option<Instant>) -> nix::Result<usize> {
+    let timeout = due.map(|at| at.saturating_duration_since(Instant::now()).into());
+    ppoll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)], timeout, None)?;
+    recv(socket.as_raw_fd(), buffer, MsgFlags::MSG_DONTWAIT)
+}
+
 fn run_thread(socket: &UnixDatagram, commands: &mpsc::Receiver<ResetCommand>, to_loop: &LoopSender) {
     let (mut outgoing, mut incoming) = (ConnectionPublisher::new(Instant::now()), ClientResetter::default());
     let (mut addresses, mut pause) = (AddressMap::new(), MIN_PAUSE);
     let mut buffer = vec![0; hearth_wire::MAX_PAYLOAD];
     loop {
         let due = outgoing.next_deadline().into_iter().chain(incoming.next_deadline()).min();
-        let timeout = due.map(|at| at.saturating_duration_since(Instant::now()).max(Duration::from_micros(1)));
-        let length = socket.set_read_timeout(timeout).and_then(|()| socket.recv(&mut buffer)).unwrap_or(0);
+        let length = receive_until(socket, &mut buffer, due).unwrap_or(0);
 
         let now = Instant::now();
         for command in commands.try_iter() {
