@@ -1,6 +1,7 @@
 //! Runs fsck(8) and mount(8), and keeps track of the calls that may still change a mount.
 //!
-//! Such a call may outlive its start, or the daemon. The state of the mount is unknown until the call has ended.
+//! Such a call may continue after a start was cancelled or the daemon was killed. The state of the mount is unknown until
+//! the call has ended.
 
 use super::{Mount, records};
 use crate::cancel::Cancel;
@@ -97,10 +98,12 @@ pub(super) async fn run(mount: &Mount, name: &str, invocation: &Invocation) -> R
 /// Lets a stop end a helper that the previous daemon has left running, and lets any other operation wait for it (R-TAKE-4).
 /// Returns the outcome of an operation that has waited in vain.
 pub(super) async fn settle_earlier_call(mount: &Mount, action: OpAction, timeout: Duration) -> Option<OpOutcome> {
+    // A pending call belongs to this daemon, and `is_hanging` waits for it.
     let call = Call::find_running(&records::call_path(mount).filter(|_| !is_pending(&mount.directory))?)?;
     if action != OpAction::Stop {
         return call.wait(timeout, &Cancel::never()).await;
     }
+    // The guard makes the stop fail if the helper survives SIGKILL.
     let group = Some(Pid::from_raw(call.leader.pid));
     let _guard = HelperGuard { pending: Some(PendingMount::new(&mount.directory)), group };
     call.leader.wait_or_terminate(Duration::ZERO).await;

@@ -24,7 +24,7 @@ impl ScriptOperation<'_> {
         }
     }
 
-    /// Returns the file that notes the running call with an action other than the status.
+    /// Returns the file that notes the running call of the script. Calls of `status` are not noted.
     pub(super) fn call_path(&self) -> PathBuf {
         record_path(self.scripts, &self.request.resource.id).with_extension("call")
     }
