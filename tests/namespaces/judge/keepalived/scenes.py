@@ -56,13 +56,14 @@ def plan_scenes(deployment: Deployment) -> dict[str, list[Event]]:
     first, everyone = names[0], tuple(range(len(names)))
     advert = deployment.longest("advert_int", 1)
     interval = max((check.interval for check in deployment.checks), default=0)
-    takeover = 4 * advert + deployment.longest("preempt_delay", 0)
+    master_down = 4 * advert
+    preempt_delay = deployment.longest("preempt_delay", 0)
+    # The delay begins at the first advert that a returning node receives, and the master-down timer follows it.
+    takeover = master_down + (preempt_delay + master_down if preempt_delay else 0)
     start = interval + takeover + deployment.longest("vrrp_startup_delay", 0)
     fall = takeover + max((check.interval * check.fall for check in deployment.checks), default=0)
     rise = takeover + max((check.interval * check.rise for check in deployment.checks), default=0)
-    # A booted node begins its preempt_delay at the first advert, for which it waits as long as for a takeover.
-    rejoin = start + (takeover if deployment.longest("preempt_delay", 0) else 0)
-    events = Events(names, Timing(start, takeover, takeover, rejoin, takeover, start, advert))
+    events = Events(names, Timing(start, takeover, takeover, start, takeover, start, advert))
     kill = f"touch {BROKEN}\nsystemctl stop {deployment.service}"
     repair = partial(repair_service, deployment.service)
 
