@@ -87,6 +87,7 @@ impl Simulator {
                 host.probed_peers = nodes.keys().filter_map(|name| self.site.layout.node(name.as_str())).collect();
                 self.start_probing(node);
             }
+            Output::ProbeThirdMachines { .. } => {}
             Output::WriteBootNote { text } => host.boot_note = Some(stored_boot_note(&text, self.site.mutant)),
             Output::WriteLeaseEnd { until } => host.stored_lease_end = Some(until),
             Output::Reply { token, reply, more } => self.handle_reply(node, token, *reply, more),

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// The time between two rounds of probes for third machines while nothing is wrong (R-MEM-11).
+pub const THIRD_MACHINE_INTERVAL: Duration = Duration::from_secs(1);
+
 /// An event that the driver reports to the controller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(
@@ -365,6 +368,23 @@ pub enum Input {
     },
     /// This node has no results of readiness tests until the next [`Input::Readiness`].
     ReadinessUnknown,
+    /// A round of probes for third machines has ended (R-MEM-11). The driver of a pair, or of a cluster with `quorum no`,
+    /// probes from its start, at the pace of [`Output::ProbeThirdMachines`].
+    ThirdMachinesProbed(ThirdMachineProbe),
+}
+
+/// The result of one round of ARP or ND requests to the default routers and to recent neighbours on the service network.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ThirdMachineProbe {
+    /// A machine has answered that is not a node of the cluster.
+    Answered,
+    /// Only machines that might be a peer have answered. They show that the network works, but their later silence
+    /// does not show that it has failed.
+    Ambiguous,
+    /// Nobody has answered, although this node has a default router, or a machine has answered earlier.
+    Unanswered,
+    /// Nobody has answered, and no answer was expected.
+    NoTarget,
 }
 
 /// The carrier state of a network interface.

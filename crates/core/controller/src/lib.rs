@@ -55,7 +55,7 @@ pub use hearth_cib::{Capability, ClusterState, MemberState, NodeState, Voter};
 pub use hearth_executor::AddressChange;
 pub use hearth_ledger::{LazyText, apply_journal};
 pub use hearth_scheduler::{ComputedPlacement, ForeignAddress};
-pub use input::{Carrier, Input};
+pub use input::{Carrier, Input, THIRD_MACHINE_INTERVAL, ThirdMachineProbe};
 pub use invariants::InvariantChecker;
 pub use lease::batched::{BatchedHeartbeat, HeartbeatBatch};
 pub use lease::disk_lock::{TiebreakerCommand, TiebreakerResponse};

@@ -256,4 +256,12 @@ pub enum Output {
     /// Call the removed hooks of these resources for the last time, because none of the resources is running on this
     /// node. This is the response to [`Input::WatchMembers`].
     MembersStopped(std::collections::BTreeSet<ResourceId>),
+    /// Probe for third machines with these settings, until the next output of this kind (R-MEM-11). A shorter interval
+    /// begins with a round at once. Does not wait for [`Output::Persist`].
+    ProbeThirdMachines {
+        /// The time between two rounds. Before the first output, it is [`crate::THIRD_MACHINE_INTERVAL`].
+        interval: Duration,
+        /// The known addresses of the peers. A machine that has one of them is no third machine.
+        peer_addresses: Vec<std::net::IpAddr>,
+    },
 }

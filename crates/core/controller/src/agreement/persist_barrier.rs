@@ -152,6 +152,7 @@ pub fn bypasses_barrier(output: &Output) -> bool {
             | Output::ResetSelf { .. }
             | Output::ProbeAddresses { .. }
             | Output::ProbePeer { .. }
+            | Output::ProbeThirdMachines { .. }
             | Output::Plan { .. }
             | Output::ReplyLater { .. }
             | Output::Slot { .. }

@@ -194,7 +194,7 @@ impl Node {
             | Input::AddressProbesSent { .. }
             | Input::AddressProbeSent { .. }
             | Input::Watched { .. } => {}
-            Input::IdleBatch(_) => {}
+            Input::IdleBatch(_) | Input::ThirdMachinesProbed(_) => {}
             Input::PacketsRefused { link, reason, source, count } => {
                 cluster.handle_refused_packets(fx, now, link, reason, source, count)
             }

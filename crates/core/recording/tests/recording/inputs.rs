@@ -13,7 +13,7 @@ use hearth_wire::{Message, PacketErrorKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const LAST_CHECKED_KIND: usize = 54;
+const LAST_CHECKED_KIND: usize = 55;
 
 /// Returns the index of an input's kind in [`sample_inputs`]. A new kind must be added to both.
 fn kind_index(input: &Input) -> usize {
@@ -72,6 +72,7 @@ fn kind_index(input: &Input) -> usize {
         Input::StartWaiting { .. } => 51,
         Input::InstallFinished { .. } => 52,
         Input::ReadinessUnknown => 53,
+        Input::ThirdMachinesProbed(_) => 54,
     }
 }
 
@@ -212,7 +213,7 @@ fn device_kinds(text: String, request_number: u64, flag: bool) -> Vec<Input> {
 }
 
 /// The inputs of `hearth apply`, checks and hooks, which follow those of [`device_kinds`].
-fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 14] {
+fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 15] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
         Input::Installed { config: Box::new(config), precedence: hearth_controller::ReloadPrecedence::Over(number) },
@@ -244,6 +245,7 @@ fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input;
         Input::StartWaiting { resource: "check".into(), reason: Some("refused".into()) },
         Input::InstallFinished { id: number },
         Input::ReadinessUnknown,
+        Input::ThirdMachinesProbed(hearth_controller::ThirdMachineProbe::Unanswered),
     ]
 }
 

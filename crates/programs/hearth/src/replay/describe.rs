@@ -30,6 +30,7 @@ pub(crate) fn input(input: &Input) -> String {
         Input::ProcessExited { resource } => format!("{resource} may have changed, or one of its processes has ended"),
         Input::Watched { resource } => format!("{resource} is watched from its current operation on"),
         Input::PingAnswered { target, .. } => format!("ping node {target} answered"),
+        Input::ThirdMachinesProbed(result) => format!("the probe for third machines ended: {result:?}"),
         Input::OpFinished(result) => describe_op_result(result),
         Input::OpsFinished { results, .. } => results.iter().map(describe_op_result).collect::<Vec<_>>().join("; "),
         Input::FenceFinished { id, result: Ok(response), .. } => {
@@ -179,6 +180,7 @@ fn describe_output(output: &Output) -> Option<String> {
         Output::ConfigureGate { resources } => format!("install the address gate for {} addresses", resources.len()),
         Output::ProbeAddresses { resources } if resources.is_empty() => "stop probing the network".to_owned(),
         Output::ProbeAddresses { resources } => format!("probe the network for {}", join_ids(resources)),
+        Output::ProbeThirdMachines { interval, .. } => format!("probe for third machines every {interval:?}"),
         Output::ProbePeer { nodes } if nodes.is_empty() => "stop probing the peer".to_owned(),
         Output::ProbePeer { .. } => "probe the peer's addresses".to_owned(),
         Output::Announce { resources, .. } => format!("announce {}", join_ids(resources)),
