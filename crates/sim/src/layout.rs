@@ -467,6 +467,7 @@ pub fn address(ip: &str) -> ResourceSpec {
         monitor: Some(ms(2000)),
         on_stop_fail: OnStopFail::Block,
         probe_before_add: true,
+        is_declared_data: false,
     }
 }
 

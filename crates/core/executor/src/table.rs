@@ -193,6 +193,7 @@ fn resource_spec(address: bool, args: &[&str]) -> ResourceSpec {
         monitor: Some(Duration::from_secs(10)),
         on_stop_fail: OnStopFail::Block,
         probe_before_add: true,
+        is_declared_data: false,
     }
 }
 

@@ -218,6 +218,7 @@ fn hash_resource(hash: &mut FieldHasher, spec: &ResourceSpec) {
         monitor,
         on_stop_fail,
         probe_before_add,
+        is_declared_data,
     } = spec;
     hash.write_text(id.as_str());
     hash.write_text(&class.to_string());
@@ -245,5 +246,5 @@ fn hash_resource(hash: &mut FieldHasher, spec: &ResourceSpec) {
         OnStopFail::Block => 0,
         OnStopFail::Ignore => 1,
     });
-    hash.write_byte(u8::from(*probe_before_add));
+    hash.write_byte(u8::from(*probe_before_add) | u8::from(*is_declared_data) << 1);
 }

@@ -17,6 +17,7 @@ mod characters;
 mod checks;
 mod crm;
 mod crm_definitions;
+mod data;
 mod digest;
 mod duration;
 mod edit;
@@ -154,6 +155,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     addressing.without_reset = addressing::ips_without_reset(&file.reset_clients, (&groups, &names), &mut ha_cf_report);
     stateless::apply_directives((&mut groups, &names), &file.stateless, &mut ha_cf_report);
     stateless::apply_meta_attributes(&mut groups, rules.model(), &mut crm_report);
+    data::apply_declarations((&mut groups, &names), &file.data, rules.model(), [&mut ha_cf_report, &mut crm_report]);
     stateless::check_no_quorum(&groups, file.no_quorum_span.as_ref(), &mut ha_cf_report);
 
     let has_device = file.cluster.fencing.is_configured();

@@ -253,6 +253,8 @@ pub struct MetaAttributes {
     pub migrates: Option<bool>,
     /// True if the resource is declared to have no state (`stateless`).
     pub stateless: Option<bool>,
+    /// True if the resource is declared to hold data (`data`).
+    pub data: Option<bool>,
     /// True if the resource may run on nodes with a negative health score (`allow-unhealthy-nodes`).
     pub allows_unhealthy: Option<bool>,
     /// True if instances of the clone can be promoted (`promotable`).
@@ -298,6 +300,7 @@ impl MetaAttributes {
             multiple_active: self.multiple_active.or(fallback.multiple_active),
             migrates: self.migrates.or(fallback.migrates),
             stateless: self.stateless.or(fallback.stateless),
+            data: self.data.or(fallback.data),
             allows_unhealthy: self.allows_unhealthy.or(fallback.allows_unhealthy),
             min_instances: self.min_instances.or(fallback.min_instances),
             promotable: self.promotable.or(fallback.promotable),

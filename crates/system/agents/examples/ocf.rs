@@ -76,6 +76,7 @@ fn main() -> ExitCode {
         monitor: Some(Duration::from_secs(10)),
         on_stop_fail: OnStopFail::Block,
         probe_before_add: false,
+        is_declared_data: false,
     };
 
     let timeout = Duration::from_secs(60);

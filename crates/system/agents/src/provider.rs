@@ -102,6 +102,7 @@ impl ProviderProgram<'_> {
             monitor: None,
             on_stop_fail: OnStopFail::Ignore,
             probe_before_add: false,
+            is_declared_data: false,
         };
 
         let (resource, options) = (Arc::new(resource), OpOptions::default());

@@ -28,6 +28,7 @@ fn spec(id: &str) -> ResourceSpec {
         monitor: None,
         on_stop_fail: OnStopFail::Block,
         probe_before_add: true,
+        is_declared_data: false,
     };
     primitive.to_instance(instance, 0, &CloneOptions::default())
 }

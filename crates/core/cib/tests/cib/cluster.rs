@@ -31,6 +31,7 @@ pub fn test_resource(id: &str) -> ResourceSpec {
         monitor: None,
         on_stop_fail: if id.starts_with("mail") { OnStopFail::Ignore } else { OnStopFail::Block },
         probe_before_add: true,
+        is_declared_data: false,
     }
 }
 

@@ -230,6 +230,7 @@ fn groups(count: usize) -> Vec<GroupSpec> {
         monitor: Some(Duration::from_secs(10)),
         on_stop_fail: OnStopFail::Block,
         probe_before_add: true,
+        is_declared_data: false,
     };
     let group = |(index, (id, ip)): (usize, (ResourceId, [u8; 4]))| {
         let address = ResourceSpec {

@@ -268,6 +268,7 @@ mod tests {
             monitor: None,
             on_stop_fail: hearth_types::OnStopFail::Block,
             probe_before_add: true,
+            is_declared_data: false,
         };
         Output::StartOp(OpRequest {
             id: OpId(id),

@@ -191,6 +191,7 @@ mod tests {
                     monitor: None,
                     on_stop_fail: OnStopFail::Block,
                     probe_before_add: true,
+                    is_declared_data: false,
                 },
                 group: None,
                 position: 0,

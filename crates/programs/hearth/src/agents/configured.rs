@@ -93,6 +93,7 @@ fn meta_value(meta: &MetaAttributes, name: &str) -> Option<String> {
         "failure-timeout" => to_text(meta.failure_timeout.map(|timeout| timeout.as_secs())),
         "allow-migrate" => to_text(meta.migrates),
         "stateless" => to_text(meta.stateless),
+        "data" => to_text(meta.data),
         "promotable" => to_text(meta.promotable),
         "promoted-max" | "master-max" => to_text(meta.promoted_max),
         "clone-max" => to_text(meta.clone_max),

@@ -162,6 +162,7 @@ impl CrmPrinter<'_> {
             monitor: _,
             on_stop_fail: _,
             probe_before_add: _,
+            is_declared_data: _,
         } = spec;
         let optional = |name: &str, value: Option<String>| format_parameter(name, &value.unwrap_or_default());
         match kind {

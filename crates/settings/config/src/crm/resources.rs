@@ -133,6 +133,7 @@ pub fn placeholder_groups(model: &Model, nodes: &[NodeName]) -> Vec<GroupSpec> {
         monitor: monitor_interval(member, false).or(Some(PLACEHOLDER_MONITOR)),
         on_stop_fail: OnStopFail::Block,
         probe_before_add: false,
+        is_declared_data: false,
     };
 
     let (nodes, mut groups) = (NodeLists { all: nodes, witnesses: &[] }, Vec::new());

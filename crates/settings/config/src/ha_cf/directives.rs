@@ -58,6 +58,7 @@ pub(crate) static DIRECTIVES: &[Directive] = &[
     directive("on_fail", Shared, IMPLIED, |r, line| r.parse_failure_option(line)),
     directive("migration_threshold", Shared, IMPLIED, |r, line| r.parse_failure_option(line)),
     directive("stateless", Hashed, IMPLIED, |r, line| r.parse_stateless(line)).repeatable(),
+    directive("data", Hashed, IMPLIED, |r, line| r.parse_data(line)).repeatable(),
     directive("script", Shared, SCRIPTS, |r, line| r.parse_script(line)).repeatable().quoted(),
     directive("wire_check", Hashed, IMPLIED, |r, line| r.parse_wire_check(line)).repeatable(),
     directive("reset_clients", Shared, RESET_CLIENTS, |r, line| r.parse_reset_clients(line)).repeatable(),
@@ -151,7 +152,9 @@ const REALTIME: Reload = Reload::applied("realtime and rtprio", |old, new| {
     (old.cluster.realtime, old.cluster.rtprio) != (new.cluster.realtime, new.cluster.rtprio)
 });
 const PERMITS: Reload = Reload::applied("tiebreaker, unfenced_takeover and quorum", |old, new| {
-    (old.cluster.permits, &old.cluster.tiebreaker_disk) != (new.cluster.permits, &new.cluster.tiebreaker_disk)
+    let (old, new) = (&old.cluster, &new.cluster);
+    (old.permits, old.unfenced_takeover, &old.tiebreaker_disk)
+        != (new.permits, new.unfenced_takeover, &new.tiebreaker_disk)
 });
 
 const CLUSTER: Reload = Reload::refused(|old, new| {

@@ -29,6 +29,8 @@ pub(crate) struct HaCf {
     pub(crate) reset_clients: Vec<crate::addressing::ResetClientsLine>,
     /// The resources that `stateless` names, each with its location.
     pub(crate) stateless: Vec<(String, Range<usize>)>,
+    /// The resources that `data` names, each with its location.
+    pub(crate) data: Vec<(String, Range<usize>)>,
     /// The lines that set failure options, in file order.
     pub(crate) failure_lines: Vec<failure::FailureLine>,
     pub(crate) durations: BTreeMap<&'static str, (Duration, Range<usize>)>,
@@ -86,6 +88,7 @@ impl HaCf {
             wire_checks: Vec::new(),
             reset_clients: Vec::new(),
             stateless: Vec::new(),
+            data: Vec::new(),
             failure_lines: Vec::new(),
             durations: BTreeMap::new(),
             node_spans: Vec::new(),

@@ -294,7 +294,9 @@ impl HaCfReader<'_> {
 
     pub(super) fn parse_unfenced_takeover(&mut self, line: &Line<'_>) {
         let span = Some(line.value().span.clone());
-        self.set_boolean(line, |file, on| (file.cluster.permits.unfenced, file.unfenced_span) = (on, span));
+        self.set_boolean(line, |file, on| {
+            (file.cluster.permits.unfenced, file.cluster.unfenced_takeover, file.unfenced_span) = (on, Some(on), span);
+        });
     }
 
     pub(super) fn parse_quorum(&mut self, line: &Line<'_>) {
@@ -308,6 +310,10 @@ impl HaCfReader<'_> {
 
     pub(super) fn parse_stateless(&mut self, line: &Line<'_>) {
         self.file.stateless.extend(line.words.iter().map(|word| (word.text.to_owned(), word.span.clone())));
+    }
+
+    pub(super) fn parse_data(&mut self, line: &Line<'_>) {
+        self.file.data.extend(line.words.iter().map(|word| (word.text.to_owned(), word.span.clone())));
     }
 
     /// Parses `rtprio` or `debug`.

@@ -43,6 +43,7 @@ impl ResourceReader<'_> {
             monitor: Some(self.defaults.monitor.unwrap_or(FALLBACK_INTERVAL)),
             on_stop_fail: OnStopFail::Ignore,
             probe_before_add: self.defaults.wire_check,
+            is_declared_data: false,
         })
     }
 

@@ -301,6 +301,7 @@ impl<'a> ResourceReader<'a> {
             monitor: self.defaults.monitor,
             on_stop_fail: OnStopFail::Block,
             probe_before_add: self.defaults.wire_check,
+            is_declared_data: false,
         })
     }
 

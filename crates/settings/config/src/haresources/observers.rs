@@ -64,6 +64,7 @@ impl ResourceReader<'_> {
             monitor: None,
             on_stop_fail: OnStopFail::Ignore,
             probe_before_add: self.defaults.wire_check,
+            is_declared_data: false,
         })
     }
 

@@ -136,6 +136,10 @@ pub struct ClusterConfig {
     pub timing: Timing,
     /// The permits with which one node of a pair may continue without its peer.
     pub permits: Permits,
+    /// The value of `unfenced_takeover`, if ha.cf has that line. Only `Some(true)` lets a group that holds data fail over
+    /// without proof (R-TAKE-20), and only `Some(false)` makes waiting for an operator a deliberate choice.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfenced_takeover: Option<bool>,
     /// The path of the disk whose lock allows one node of a pair to continue without its peer (`tiebreaker disk`). If
     /// it is set, no weaker permit is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -197,6 +201,7 @@ impl ClusterConfig {
                 failure_timeout: None,
             },
             permits: Permits { unfenced: true, ..Permits::default() },
+            unfenced_takeover: None,
             tiebreaker_disk: None,
             gate: true,
             realtime: true,
@@ -407,8 +412,8 @@ pub struct PingTarget {
 pub struct Permits {
     /// True if `tiebreaker ping` is set.
     pub tiebreaker_ping: bool,
-    /// The value of `unfenced_takeover`, true by default in a pair. It applies only if no tiebreaker is configured
-    /// (R-PAIR-1).
+    /// True if a node may continue on silence alone: by default in a pair, or with `unfenced_takeover yes`. It applies
+    /// only if no tiebreaker is configured (R-PAIR-1).
     pub unfenced: bool,
     /// True with `quorum no` and three or more nodes (R-PAIR-7).
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]

@@ -55,6 +55,14 @@ pub(super) static META_ATTRIBUTE_ROWS: &[OptionRow] = &[
         .strict(),
     obeyed_row(
         Resource,
+        &["data"],
+        Boolean,
+        "the service fails over only with proof that it has stopped (a Hearth extension)",
+    )
+    .sets_meta(|meta, value| meta.data = parse_boolean(value))
+    .strict(),
+    obeyed_row(
+        Resource,
         &["hearth-needs*"],
         Any,
         "the group runs only where this check passes, as with `needs::` (a Hearth extension)",

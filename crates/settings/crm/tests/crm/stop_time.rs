@@ -20,6 +20,7 @@ fn longest_stop_secs(constraints: &str) -> u64 {
             monitor: None,
             on_stop_fail: OnStopFail::Block,
             probe_before_add: true,
+            is_declared_data: false,
         };
         GroupSpec { id: name.into(), preferred_nodes: Vec::new(), resources: vec![spec] }
     };

@@ -11,6 +11,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub mod check;
+mod data;
 pub mod mount;
 
 name_type! {
@@ -176,6 +177,9 @@ pub struct ResourceSpec {
     /// True if the network is probed for an address before the address is added (R-TAKE-6).
     #[serde(rename = "wire_check")]
     pub probe_before_add: bool,
+    /// True if the configuration declares the resource as `data`. See [`ResourceSpec::holds_data`].
+    #[serde(default, rename = "data", skip_serializing_if = "core::ops::Not::not")]
+    pub is_declared_data: bool,
 }
 
 impl ResourceSpec {

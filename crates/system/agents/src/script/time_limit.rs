@@ -92,6 +92,7 @@ mod tests {
             monitor: None,
             on_stop_fail: OnStopFail::Block,
             probe_before_add: false,
+            is_declared_data: false,
         };
         let (action, timeout, options) = (OpAction::Start, timeouts.start, Default::default());
         let request = OpRequest {

@@ -164,6 +164,7 @@ pub fn resource_spec(class: AgentClass, agent: &str, args: &[&str], kind: Resour
         monitor: None,
         on_stop_fail: OnStopFail::Block,
         probe_before_add: false,
+        is_declared_data: false,
     }
 }
 

@@ -37,6 +37,7 @@ pub fn make_address_request(
         monitor: None,
         on_stop_fail: OnStopFail::Block,
         probe_before_add: true,
+        is_declared_data: false,
     };
     let timeout = Duration::from_secs(1);
     OpRequest {

@@ -33,6 +33,7 @@ fn resource_spec(id: &str) -> ResourceSpec {
         monitor: None,
         on_stop_fail: OnStopFail::Block,
         probe_before_add: true,
+        is_declared_data: false,
     }
 }
 

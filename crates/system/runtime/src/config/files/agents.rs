@@ -85,6 +85,7 @@ mod tests {
             monitor: None,
             on_stop_fail: OnStopFail::default(),
             probe_before_add: false,
+            is_declared_data: false,
         };
         assert_eq!(parameter_names(&instance), ["drbd_resource"]);
     }

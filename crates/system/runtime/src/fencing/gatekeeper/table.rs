@@ -182,6 +182,7 @@ fn resource(id: &str, kind: ResourceKind) -> ResourceSpec {
         monitor: None,
         on_stop_fail: OnStopFail::default(),
         probe_before_add: true,
+        is_declared_data: false,
     }
 }
 

@@ -83,6 +83,7 @@ fn request(id: u64, action: OpAction) -> OpRequest {
         monitor: Some(Duration::from_millis(20)),
         on_stop_fail: OnStopFail::Block,
         probe_before_add: true,
+        is_declared_data: false,
     };
     let timeout = Duration::from_secs(10);
     OpRequest {
