@@ -82,9 +82,8 @@ impl Simulator {
 
         let (duration, result) = self.device_response("device", mode, response_time, timeout);
         let is_off = (!is_on || mode == SwitchMode::Lies) && self.site.disk_keys.is_none();
-        let result = result.and_then(|message| {
-            if is_off { Ok(message) } else { Err("the device reports that the node is on".to_owned()) }
-        });
+        let result = result
+            .and_then(|message| if is_off { Ok(message) } else { Err(hearth_types::fence::NODE_IS_ON.to_owned()) });
 
         self.site.hosts[node].confirmed_off_since_boot |= u128::from(result.is_ok()) << target;
         let incarnation = self.site.hosts[node].incarnation;

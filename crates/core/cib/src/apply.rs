@@ -38,7 +38,9 @@ impl ClusterState {
             Entry::Graph { digest, source } => self.set_graph(*digest, source),
             Entry::Admit { node, identity, incarnation } => self.admit_node(node, *identity, *incarnation),
             Entry::Probed { node, incarnation } => self.mark_probed(node, *incarnation),
-            Entry::Forced { node, permit, node_silent } => self.continue_without_peer(node, *permit, *node_silent),
+            Entry::Forced { node, permit, node_silent, kept } => {
+                self.continue_without_peer(node, *permit, *node_silent, kept)
+            }
             Entry::Lost { node, generation } => self.declare_lost(node, *generation),
             Entry::Renew { node, generation } => self.renew_generation(node, *generation),
             Entry::Leased { node, incarnation, epoch } => self.mark_leased(node, *incarnation, epoch),

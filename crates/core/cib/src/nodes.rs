@@ -103,6 +103,7 @@ impl ClusterState {
         name: &NodeName,
         permit: PermitKind,
         node_silent: bool,
+        kept: &BTreeSet<ResourceId>,
     ) -> Result<(), Rejection> {
         self.check_permit_supported(permit)?;
         let is_lost = self.node_mut(name)?.member == MemberState::Lost;
@@ -128,7 +129,7 @@ impl ClusterState {
                 // least its own IP addresses no longer answer.
                 Some(ResourceKind::Filesystem { .. }) | None => stopped || node_silent,
             };
-            if cleared {
+            if cleared && !kept.contains(&resource) {
                 self.clear_active_flag(&resource, name);
                 self.states.remove(&(resource, name.clone()));
             }

@@ -8,6 +8,8 @@ use crate::{Capability, ClusterState, Rejection, RequestKind, RequestLabel, Requ
 
 /// The author of the placements that pin adopted groups. It is a stored format.
 pub const ADOPTION_AUTHOR: &str = "adoption";
+/// The author of the placements that return a group to the node with its newest data. It is a stored format.
+pub const DATA_RETURN_AUTHOR: &str = "it was the last node to use the data";
 
 /// The origin of a requested placement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +22,8 @@ pub enum PlacementKind {
     Failback,
     /// The group should return to the node that it had before a drill. The placement ends when the group arrives.
     DrillReturn,
+    /// The group has waited for the node that held its data. The placement ends when the group has started anywhere.
+    DataReturn,
 }
 
 impl RequestedPlacement {
@@ -27,6 +31,7 @@ impl RequestedPlacement {
     pub fn kind(&self) -> PlacementKind {
         match RequestLabel::decode(&self.by) {
             None if self.by == ADOPTION_AUTHOR => PlacementKind::Adoption,
+            None if self.by == DATA_RETURN_AUTHOR => PlacementKind::DataReturn,
             Some(label) if label.kind == RequestKind::Failback => PlacementKind::Failback,
             Some(label) if label.kind == RequestKind::Move && label.is_drill() => PlacementKind::DrillReturn,
             _ => PlacementKind::Move,

@@ -92,6 +92,7 @@ pub(crate) fn is_cheap_input(cluster: &Cluster, now: Timestamp, input: &Input, n
         // These inputs also arrive in every keepalive interval. They may report a change, which causes all groups to be
         // evaluated.
         Input::Packet { size, .. } => *size <= BALLOT_PACKET_MAX && is_small(),
+        Input::ThirdMachinesProbed(_) => true,
         Input::PingAnswered { .. } | Input::SlotRead(_) | Input::TiebreakerRead(_) => is_small(),
         _ => false,
     }

@@ -25,6 +25,7 @@ struct GlobalConditions {
     /// Whether the node has the permission to start resources, and whether that permission has not expired yet.
     start_permission: (bool, bool),
     restart_only: bool,
+    blocks_data: bool,
     /// The member state of this incarnation in the cluster state, and whether its probes are complete.
     membership: Option<(MemberState, bool)>,
     probing: bool,
@@ -345,6 +346,7 @@ impl Executor {
                 permissions.may_start && permissions.not_after.is_none_or(|limit| now < limit),
             ),
             restart_only: permissions.restart_only,
+            blocks_data: permissions.blocks_data,
             membership: node.map(|node| (node.member, node.has_probed)),
             context: self.context,
             node_in_maintenance: self.node_in_maintenance,

@@ -30,6 +30,9 @@ pub struct Permissions {
     #[serde(default)]
     #[serde(rename = "only_again")]
     pub restart_only: bool,
+    /// True if `restart_only` applies to the groups that hold data, because this node may be out of date (R-MEM-12).
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub blocks_data: bool,
     /// The time at which the permission to start resources expires, or `None` if it is valid until revoked. It is
     /// passed on to agents.
     pub not_after: Option<Timestamp>,

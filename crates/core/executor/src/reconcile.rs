@@ -282,6 +282,13 @@ impl Executor {
         if self.permissions.restart_only && !resource.has_run {
             return StartBlocker::persistent("it may be running on a node whose heartbeats are refused or blocked");
         }
+        let group = || Some(self.cluster_state.as_ref()?.model.resource(id)?.0);
+        if self.permissions.blocks_data && !resource.has_run && group().is_some_and(|group| group.holds_data()) {
+            return StartBlocker::persistent(
+                "it holds data, which the peer may have taken over while this node was off; if the peer is off, run `hearth node \
+                 confirm-off` for it",
+            );
+        }
         if !resource.has_interface {
             return StartBlocker::persistent("there is no interface for it");
         }

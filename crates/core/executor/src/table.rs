@@ -22,7 +22,7 @@ use hearth_types::*;
 const LOCAL_NODE: &str = "a";
 const INCARNATION: Incarnation = Incarnation(11);
 const ALL_PERMISSIONS: Permissions =
-    Permissions { may_keep: true, may_start: true, restart_only: false, not_after: None };
+    Permissions { may_keep: true, may_start: true, restart_only: false, blocks_data: false, not_after: None };
 /// The maximum number of states to explore. More states would mean that the fingerprint includes a counter, which must
 /// be left out of it.
 const MAX_STATES: usize = 20_000;
@@ -69,7 +69,7 @@ fn all_events() -> Vec<TableEvent> {
     let permissions = [
         ALL_PERMISSIONS,
         Permissions { may_start: false, ..ALL_PERMISSIONS },
-        Permissions { may_keep: false, may_start: false, restart_only: false, not_after: None },
+        Permissions { may_keep: false, may_start: false, restart_only: false, blocks_data: false, not_after: None },
     ];
     let mut events: Vec<TableEvent> = outcomes.into_iter().map(TableEvent::OpFinished).collect();
     events.extend(changes.into_iter().map(TableEvent::Address));

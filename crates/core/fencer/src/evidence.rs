@@ -21,6 +21,8 @@ pub struct PeerEvidence {
     /// True if a fence device, a poison pill or an operator has confirmed that the peer was powered off, and no packet
     /// from the peer has arrived since.
     pub is_fenced: bool,
+    /// True if only the device `null` has confirmed the fence. It switches nothing off, so it proves no more than silence.
+    pub is_fence_simulated: bool,
     /// The reason, if any, why the peer may not be following this node's [`crate::TakeoverPolicy`].
     pub policy_mismatch: Option<PolicyMismatch>,
     /// The result of pinging the ping nodes.
@@ -41,6 +43,7 @@ impl PeerEvidence {
             sign_of_life: None,
             lost_at: Timestamp::ZERO,
             is_fenced: false,
+            is_fence_simulated: false,
             policy_mismatch: None,
             pings: PingResult::Minority,
             host_probe: HostProbe::NoAddress,
@@ -61,7 +64,8 @@ pub enum LocalFault {
     VersionRefused,
     /// This node is shutting down.
     ShuttingDown,
-    /// This node has no open heartbeat path, or neither its heartbeat nor its service interfaces have carrier (R-MEM-7).
+    /// This node has no open heartbeat path, or neither its heartbeat nor its service interfaces have carrier (R-MEM-7), or
+    /// the third machines that should answer do not (R-MEM-11).
     Isolated,
 }
 
@@ -105,6 +109,9 @@ pub enum PolicyMismatch {
     TiebreakerRemoved,
     /// With `wait_for_all no`, the peer may have started alone while this node was off (R-PAIR-6).
     StartsAlone,
+    /// An operator may have confirmed to the peer that this node is off, and nothing shows yet that the peer is not running
+    /// (R-MEM-12).
+    PowerUnknown,
 }
 
 /// The result of pinging the ping nodes during the last lease period.

@@ -22,5 +22,6 @@ pub use evidence::{
 pub use fence::{DueDevice, Fence, FenceConfirmation, FenceProgress};
 pub use takeover::{
     BlockedResources, PermitEvidence, TakeoverDecision, TakeoverPolicy, TakeoverSituation, WaitReason, decide_takeover,
+    releases_data,
 };
 pub use time_slots::{FenceTimeSlots, TimeSlotInputs};

@@ -17,8 +17,10 @@ pub struct TakeoverPolicy {
     pub tiebreaker_ping: bool,
     /// True with `tiebreaker disk`.
     pub tiebreaker_disk: bool,
-    /// The value of `unfenced_takeover`.
+    /// True if silence is enough to continue: by default in a pair, or with `unfenced_takeover yes`.
     pub allows_unfenced: bool,
+    /// True only with a written `unfenced_takeover yes`, which is the consent to fail data over without proof.
+    pub allows_unfenced_data: bool,
     /// True with `quorum no`, provided that every resource may run on both sides of a split.
     pub allows_minority: bool,
 }
@@ -147,6 +149,9 @@ pub fn decide_takeover(
     if matches!(size, ClusterSize::MoreConfigured | ClusterSize::MoreAgreed) {
         return wait_decision(WaitReason::NotAPair, None);
     }
+    if peer.is_fenced && peer.is_fence_simulated {
+        return permit_decision(PermitEvidence::Assumed, PermitKind::Unfenced, None);
+    }
     if peer.is_fenced {
         return permit_decision(PermitEvidence::Fenced, PermitKind::Fenced, None);
     }
@@ -170,7 +175,7 @@ pub fn decide_takeover(
     // (R-PAIR-3) and has no tiebreaker.
     //
     // The saved state cannot show that it is an old copy, or that an operator has since confirmed that this node is
-    // off. docs/how-to/split-brain.md documents that risk.
+    // off. The node has therefore made sure that it would receive the heartbeats of such a peer (R-MEM-12).
     let has_tiebreaker = policy.tiebreaker_ping || policy.tiebreaker_disk;
     let peer_cannot_continue = !has_tiebreaker && (policy.has_fencing || !policy.allows_unfenced);
     if situation == TakeoverSituation::Reboot && peer_cannot_continue {
@@ -184,6 +189,17 @@ pub fn decide_takeover(
         TakeoverPolicy { tiebreaker_disk: true, .. } => decide_by_lock(peer, now),
         TakeoverPolicy { allows_unfenced: true, .. } => permit_on_silence(PermitKind::Unfenced, peer.host_probe),
         TakeoverPolicy { .. } => wait_decision(WaitReason::Manual, None),
+    }
+}
+
+/// Returns true if `permit` also lets the groups that hold data fail over (R-TAKE-20).
+///
+/// Silence is no proof, because the peer may be cut off and still be writing. An operator can accept that risk, but not on
+/// a node that `has_missed_writes`: its data is known to be older than the peer's (R-MEM-12).
+pub fn releases_data(policy: TakeoverPolicy, permit: PermitKind, has_missed_writes: bool) -> bool {
+    match permit {
+        PermitKind::Resigned | PermitKind::Fenced | PermitKind::Watchdog => true,
+        PermitKind::Unfenced | PermitKind::Tiebreaker => policy.allows_unfenced_data && !has_missed_writes,
     }
 }
 

@@ -36,8 +36,8 @@ pub use readiness::{
     cannot_fence_value, readiness_risk,
 };
 pub use risk::Risk;
-pub use summary::protection_summary;
-pub use takeover::takeover_policy;
+pub use summary::{describe_choice, protection_summary};
+pub use takeover::{releases_data_unfenced, takeover_policy};
 
 use takeover::TakeoverOutcome;
 

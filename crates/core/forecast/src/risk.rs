@@ -3,6 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::ClusterState;
+use hearth_config::ClusterConfig;
 use hearth_types::{GroupSpec, NodeName, OpAction, ResourceId, ResourceKind, ResourceSpec};
 
 /// Why a group would be down or impaired after the loss of a node.
@@ -56,8 +57,14 @@ pub enum Risk {
 }
 
 impl Risk {
-    /// Returns true if the risk follows from the configuration alone. Such a risk is the operator's choice, and `hearth
-    /// check` shows it.
+    /// Returns true if the group would wait for proof that the configuration cannot provide, and the operator has not chosen
+    /// that by writing `unfenced_takeover`.
+    pub fn is_unchosen_wait(&self, settings: &ClusterConfig) -> bool {
+        settings.unfenced_takeover.is_none()
+            && matches!(self, Risk::NoProof | Risk::UnknownAddress | Risk::NoFenceDevice { .. })
+    }
+
+    /// Returns true if the risk follows from the configuration alone, so that `hearth check` shows it.
     pub fn is_due_to_config(&self) -> bool {
         matches!(
             self,
@@ -127,7 +134,10 @@ impl Risk {
             | Risk::AgentElects
             | Risk::HostAnswers
             | Risk::Unmanaged => return None,
-            Risk::NoProof if group.resources.iter().any(is_file_system) => {
+            Risk::NoProof if state.node_order.len() == 2 => {
+                "Configure a fence device, or `tiebreaker disk` with hardware watchdogs.".into()
+            }
+            Risk::NoProof if group.holds_data() || group.resources.iter().any(is_file_system) => {
                 "Configure a fence device or a hardware watchdog.".into()
             }
             Risk::NoProof => {

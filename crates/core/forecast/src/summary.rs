@@ -5,8 +5,9 @@ use crate::{Forecast, Risk};
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::ClusterState;
-use hearth_config::Config;
+use hearth_config::{ClusterConfig, Config};
 use hearth_fencer::TakeoverPolicy;
+use hearth_types::GroupSpec;
 
 /// Describes whether the groups would survive the loss of a node, and what the configuration does not protect from
 /// (R-PAIR-4).
@@ -19,7 +20,9 @@ pub fn protection_summary(config: &Config, forecast: Option<(&ClusterState, &For
     }
 
     let is_pair = settings.nodes.len() == 2;
+    let holds_data = config.resources.groups.iter().any(GroupSpec::holds_data);
     let caveat = match policy {
+        _ if settings.fencing.is_simulated() => " The device `null` switches nothing off, so a service can run twice.",
         TakeoverPolicy { has_fencing: true, .. } if is_pair && !settings.fencing.starts_alone => {
             " If fencing fails, or if both nodes boot and only one comes up, run `hearth node confirm-off NODE`."
         }
@@ -31,6 +34,9 @@ pub fn protection_summary(config: &Config, forecast: Option<(&ClusterState, &For
             " With `unfenced_takeover yes`, a service that does not stop on a frozen or cut-off node runs twice."
         }
         _ if !is_pair => "",
+        TakeoverPolicy { allows_unfenced: true, allows_unfenced_data: false, .. } if holds_data => {
+            " If every link between the nodes fails while both are up, both may run the groups without data until they meet again."
+        }
         TakeoverPolicy { tiebreaker_ping: true, .. } => {
             " If the nodes lose each other while both still reach the ping nodes, both may run everything until they meet \
              again (split-brain)."
@@ -48,12 +54,23 @@ pub fn protection_summary(config: &Config, forecast: Option<(&ClusterState, &For
         }
     };
 
-    let fencing = if policy.has_fencing { "Fenced" } else { "Not fenced" };
+    let fencing = if policy.has_fencing && !settings.fencing.is_simulated() { "Fenced" } else { "Not fenced" };
     let summary = forecast.map_or_else(
         || "this node cannot predict a failover now.".into(),
         |prediction| describe_risks(config, prediction),
     );
     format!("{fencing}: {summary}{caveat}")
+}
+
+/// Returns a sentence, with a leading space, about the values of `unfenced_takeover` that these settings allow.
+pub fn describe_choice(settings: &ClusterConfig) -> &'static str {
+    match settings.tiebreaker_disk.is_some() || (settings.fencing.is_configured() && !settings.fencing.is_simulated()) {
+        true => " To accept the wait instead, write `unfenced_takeover no` in ha.cf.",
+        false => {
+            " Otherwise choose in ha.cf: `unfenced_takeover no` accepts the wait, and `unfenced_takeover yes` fails over \
+            at the risk of losing data."
+        }
+    }
 }
 
 /// Describes the configured risks. Risks that a fault causes are only counted, because the first line of the status
@@ -79,9 +96,10 @@ fn describe_risks(config: &Config, (state, forecast): (&ClusterState, &Forecast)
         return format!("{groups} might not survive the loss of a node now.");
     }
     match (at_risk(|_| true), forecast.risks().next()) {
-        (Some(groups), Some((index, loss, _))) => {
+        (Some(groups), Some((index, loss, risk))) => {
             let others = if groups == label(index) { String::new() } else { format!(" This concerns {groups}.") };
-            loss.to_status_view(state, &state.model.groups[index]).describe_for_group(label(index)) + &others
+            let choice = if risk.is_unchosen_wait(&config.cluster) { describe_choice(&config.cluster) } else { "" };
+            loss.to_status_view(state, &state.model.groups[index]).describe_for_group(label(index)) + choice + &others
         }
         _ if state.assignments.is_empty() => "there is no failover to predict.".into(),
         _ => "every running group would survive the loss of any one node.".into(),

@@ -8,9 +8,9 @@ use hearth_cib::{ClusterState, Entry, Voter};
 use hearth_config::{ClusterConfig, HeartbeatPath, tolerates_split};
 use hearth_fencer::{
     BlockedResources, ClusterSize, DiskLock, HostProbe, LocalFault, PeerEvidence, PingResult, TakeoverDecision,
-    TakeoverPolicy, TakeoverSituation, WaitReason, decide_takeover,
+    TakeoverPolicy, TakeoverSituation, WaitReason, decide_takeover, releases_data,
 };
-use hearth_types::{NEWEST_WIRE_VERSION, NodeName, ResourceId, Timestamp};
+use hearth_types::{NEWEST_WIRE_VERSION, NodeName, PermitKind, ResourceId, Timestamp};
 
 /// A timestamp by which every timeout of the takeover decision has passed.
 const AFTER_TIMEOUTS: Timestamp = Timestamp(1);
@@ -29,8 +29,14 @@ pub fn takeover_policy(settings: &ClusterConfig, state: Option<&ClusterState>) -
         tiebreaker_ping: has_peer && settings.permits.tiebreaker_ping,
         tiebreaker_disk: has_peer && settings.tiebreaker_disk.is_some(),
         allows_unfenced: settings.permits.unfenced,
+        allows_unfenced_data: settings.unfenced_takeover == Some(true),
         allows_minority: settings.permits.without_majority && state.is_none_or(tolerates_splits),
     }
+}
+
+/// Returns true if the resources of `lost` may fail over without proof as far as data is concerned (R-TAKE-20).
+pub fn releases_data_unfenced(settings: &ClusterConfig, state: &ClusterState, lost: &NodeName) -> bool {
+    releases_data(takeover_policy(settings, None), PermitKind::Unfenced, false) || state.data_users_on(lost).is_empty()
 }
 
 /// The state of the surviving nodes after a loss.
@@ -114,7 +120,7 @@ impl ForecastInputs<'_> {
             if let Some(risk) = self.fencing_risk(peer, lost) {
                 return blocked(risk);
             }
-            evidence.is_fenced = true;
+            (evidence.is_fenced, evidence.is_fence_simulated) = (true, self.settings.fencing.is_simulated());
             decision = decide_takeover(policy, TakeoverSituation::Survivor, &evidence, AFTER_TIMEOUTS);
         }
         if let TakeoverDecision::Wait { reason: WaitReason::HostAnswers, .. } = decision {
@@ -127,12 +133,13 @@ impl ForecastInputs<'_> {
         after.voters.retain(|voter| voter.name != *lost);
         // The stored name of a permit depends on the version, but its effect does not.
         after.wire_version = NEWEST_WIRE_VERSION;
-        try_apply(
-            &mut after,
-            &Entry::Forced { node: lost.clone(), permit: kind, node_silent: blocked_resources.is_none() },
-        );
+        let kept = if releases_data(policy, kind, false) { [].into() } else { after.data_users_on(lost) };
+        let (node_silent, keeps_data) = (blocked_resources.is_none(), !kept.is_empty());
+        try_apply(&mut after, &Entry::Forced { node: lost.clone(), permit: kind, node_silent, kept });
 
         let blocking_risk = match blocked_resources {
+            // Without the disk lock, the peer cannot know when a watchdog fires.
+            _ if keeps_data && !policy.tiebreaker_disk => Risk::NoProof,
             Some(BlockedResources::UntilHostIsSilent) if evidence.host_probe != HostProbe::NoAddress => {
                 Risk::HostAnswers
             }
@@ -177,9 +184,12 @@ impl ForecastInputs<'_> {
     fn permit_entry(&self, side: ClusterSize, lost: &NodeName) -> Option<Entry> {
         let policy = takeover_policy(self.settings, Some(self.cluster_state));
         match decide_takeover(policy, TakeoverSituation::Survivor, &self.evidence_after_loss(side), AFTER_TIMEOUTS) {
-            TakeoverDecision::Permit { kind, blocked_resources, .. } => {
-                Some(Entry::Forced { node: lost.clone(), permit: kind, node_silent: blocked_resources.is_none() })
-            }
+            TakeoverDecision::Permit { kind, blocked_resources, .. } => Some(Entry::Forced {
+                node: lost.clone(),
+                permit: kind,
+                node_silent: blocked_resources.is_none(),
+                kept: [].into(),
+            }),
             _ => None,
         }
     }
@@ -210,7 +220,8 @@ impl ForecastInputs<'_> {
         // Only the DC fences, and any voter may be the DC by then.
         let can_fence = self.settings.fencing.is_configured();
         let fencing_risk = voters().filter(|_| can_fence).find_map(|voter| self.fencing_risk(voter, lost));
-        if can_fence && fencing_risk.is_none() {
+        let is_proof = !self.settings.fencing.is_simulated() || releases_data_unfenced(self.settings, state, lost);
+        if can_fence && fencing_risk.is_none() && is_proof {
             return TakeoverOutcome::Continues {
                 after: Some(Box::new(state_after_confirm_off(state, lost))),
                 blocking_risk: Risk::NoProof,

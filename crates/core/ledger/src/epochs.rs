@@ -79,7 +79,9 @@ impl ReplicatedLog {
             voter.identity = current_identity.unwrap_or(voter.identity);
         }
 
-        let entry = Entry::Epoch { name: next.epoch.clone(), voters: next.voters.clone(), permit: None };
+        // A node that stays alone still depends on its permit, which decides a later split (R-LEDGER-6).
+        let permit = state.permit.filter(|_| next.voters.len() == 1);
+        let entry = Entry::Epoch { name: next.epoch.clone(), voters: next.voters.clone(), permit };
         if state.apply(state.applied.next(), &entry).is_err() {
             return false;
         }

@@ -18,7 +18,7 @@ pub fn advisory_warnings(sources: &Sources, config: &Config) -> Vec<Diagnostic> 
         report
             .push_for_file(FileKind::Haresources, diagnostic.help("write one line per group: NODE ADDRESS SCRIPT..."));
     } else if config.cluster.nodes.len() > 1 {
-        warn_unfenced_mounts(sources, config, &mut report);
+        warn_unfenced_data(sources, config, &mut report);
         // `auto_failback` does not apply to resources.crm.
         if config.resources.groups.iter().any(|group| !config.model.rules.has_unit(group.configured_name())) {
             warn_default_failback(sources, &mut report);
@@ -47,45 +47,43 @@ pub fn locate_resource(sources: &Sources, resource: &ResourceSpec) -> (FileKind,
     }
 }
 
-/// Warns about file systems that both nodes could mount at once, which would destroy them. Only fencing prevents this
-/// in every case (R-PAIR-4).
-fn warn_unfenced_mounts(sources: &Sources, config: &Config, report: &mut Report) {
+/// Warns about the data that `unfenced_takeover yes` puts at risk (R-PAIR-4).
+fn warn_unfenced_data(sources: &Sources, config: &Config, report: &mut Report) {
     let cluster = &config.cluster;
-    let permits = &cluster.permits;
-    let can_split_brain = permits.unfenced || permits.tiebreaker_ping;
-    if cluster.fencing.is_configured() || !can_split_brain {
+    if cluster.unfenced_takeover != Some(true) {
         return;
     }
 
-    for resource in config.resources.groups.iter().flat_map(|group| &group.resources) {
-        let ResourceKind::Filesystem { device, fstype, options, .. } = &resource.kind else { continue };
-        let is_bind = options.split(',').any(|option| matches!(option, "bind" | "rbind"));
-        let is_cluster_fs = matches!(fstype.as_str(), "gfs2" | "ocfs2" | "gpfs");
-        let is_disk = device.contains('=') || (device.starts_with('/') && !device.starts_with("//"));
-        if is_cluster_fs || is_bind || !is_disk {
-            continue;
+    let is_pair = cluster.nodes.len() == 2;
+    let nodes = if is_pair { "BOTH NODES" } else { "TWO NODES" };
+    let label = match cluster.permits.tiebreaker_ping {
+        true => "if they lose contact while both can reach the ping nodes",
+        false if !is_pair => "if its node is cut off or frozen, and does not stop it in time",
+        false => "if all heartbeat paths fail while both nodes are running",
+    };
+    let help = match is_pair {
+        true => {
+            "replace `unfenced_takeover yes` with fence devices (`stonith_host`, `stonith disk`), or with `tiebreaker disk` \
+            and a watchdog on both nodes"
         }
+        false => {
+            "replace `unfenced_takeover yes` with fence devices (`stonith_host`, `stonith disk`) or a hardware watchdog"
+        }
+    };
 
-        let is_pair = cluster.nodes.len() == 2;
-        let nodes = if is_pair { "BOTH NODES" } else { "TWO NODES" };
-        let title =
-            format!("NOTHING PREVENTS {nodes} FROM MOUNTING {device} AT ONCE, which would destroy its file system");
-        let label = match permits.tiebreaker_ping {
-            true => "if they lose contact while both can reach the ping nodes",
-            false if !is_pair => "if its node is cut off or frozen, and does not unmount it in time",
-            false => "if all heartbeat paths fail while both nodes are running",
+    for resource in config.resources.groups.iter().flat_map(|group| &group.resources).filter(|spec| spec.holds_data()) {
+        let harm = match &resource.kind {
+            ResourceKind::Filesystem { device, .. } => {
+                format!("MOUNTING {device} AT ONCE, which would destroy its file system")
+            }
+            _ if resource.is_promoted_role() => {
+                format!("PROMOTING {} AT ONCE, which would lose data", resource.primitive())
+            }
+            _ => format!("RUNNING {} AT ONCE, which would lose data", resource.id),
         };
         let (file, span) = locate_resource(sources, resource);
-        let diagnostic = warning("unfenced-disk", span, title).label(label);
-        let help = match is_pair {
-            true => {
-                "configure fence devices (`stonith_host`, `stonith disk`), or `tiebreaker disk` with a watchdog on both nodes"
-            }
-            false => {
-                "replace `unfenced_takeover yes` with fence devices (`stonith_host`, `stonith disk`) or a hardware watchdog"
-            }
-        };
-        report.push_for_file(file, diagnostic.help(help));
+        let diagnostic = warning("unfenced-disk", span, format!("NOTHING PREVENTS {nodes} FROM {harm}"));
+        report.push_for_file(file, diagnostic.label(label).help(help));
     }
 }
 

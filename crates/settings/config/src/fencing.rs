@@ -56,7 +56,8 @@ pub(crate) fn check_fence_devices(file: &mut HaCf, report: &mut Report) {
                 .help("remove the line; keep the `ping` lines, which decide which node fences first"),
         );
     }
-    if let Some(span) = file.unfenced_span.clone().filter(|_| file.cluster.permits.unfenced) {
+    let is_unfenced = file.cluster.permits.unfenced && !file.cluster.fencing.is_simulated();
+    if let Some(span) = file.unfenced_span.clone().filter(|_| is_unfenced) {
         let title = "`unfenced_takeover` cannot be combined with a fence device: groups fail over only after the lost \
             node has been fenced";
         report.push(error("two-permits", span, title).help("remove the line"));

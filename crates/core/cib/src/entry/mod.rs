@@ -92,6 +92,10 @@ pub enum Entry {
         /// With the permit `watchdog`, true means that the node has provably been reset, which clears all resources.
         /// Until then, only virtual IPs are cleared.
         node_silent: bool,
+        /// The resources that stay flagged, because they hold data and the permit is no proof (R-TAKE-20). Release 0.4.0
+        /// ignores this field, so only a sole voter may fill it.
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        kept: BTreeSet<ResourceId>,
     },
     /// Declares a node lost (R-LEASE-2). Its resources stay flagged as possibly active there.
     Lost {

@@ -96,7 +96,7 @@ fn membership_entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
         ("another machine", Entry::Admit { node: name(), identity: NodeIdentity(99), incarnation: Incarnation(77) }),
         ("", Entry::Probed { node: name(), incarnation }),
         ("another run", Entry::Probed { node: name(), incarnation: Incarnation(77) }),
-        ("", Entry::Forced { node: name(), permit: PermitKind::Unfenced, node_silent: true }),
+        ("", Entry::Forced { node: name(), permit: PermitKind::Unfenced, node_silent: true, kept: [].into() }),
         ("", Entry::Lost { node: name(), generation }),
         (
             "an older admission",
@@ -429,7 +429,8 @@ fn permits_clear_active_flags_as_the_table_specifies() {
                 permit: Some(permits[permit]),
             });
         }
-        let forced = Entry::Forced { node: B.into(), permit: permits[permit], node_silent: silent == 1 };
+        let forced =
+            Entry::Forced { node: B.into(), permit: permits[permit], node_silent: silent == 1, kept: [].into() };
         if let Err(rejection) = cluster.apply(forced) {
             return describe_rejection(&rejection);
         }

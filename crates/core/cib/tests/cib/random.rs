@@ -63,7 +63,7 @@ fn arbitrary_single_entry() -> impl Strategy<Value = Entry> {
         1 => (node(), any::<bool>()).prop_map(|(i, node_silent)| Entry::Forced {
             node: node_name(i),
             permit: PermitKind::Unfenced,
-            node_silent,
+            node_silent, kept: [].into()
         }),
         1 => node().prop_map(|i| Entry::Left { node: node_name(i) }),
         1 => node().prop_map(|i| Entry::ConfirmedClean { node: node_name(i) }),

@@ -186,7 +186,7 @@ fn a_permit_clears_only_what_the_protocol_allows() {
         let mut cluster = Cluster::new(&["10.0.0.1 /srv web", "10.0.0.2"]);
         cluster.apply_ok(Cluster::assign("10.0.0.1", "b"));
         cluster.apply_ok(Cluster::assign("10.0.0.2", "a"));
-        let forced = Entry::Forced { node: "b".into(), permit, node_silent: silent };
+        let forced = Entry::Forced { node: "b".into(), permit, node_silent: silent, kept: [].into() };
         cluster.assert_rejected("R-LEDGER-5", forced.clone());
         cluster.continue_alone();
         cluster.apply_ok(forced);
@@ -205,7 +205,7 @@ fn a_permit_for_a_member_of_three_is_rejected_unless_this_node_is_the_sole_voter
     let mut cluster = Cluster::new(&["web"]);
     let nodes = vec!["a".into(), "b".into(), "c".into()];
     cluster.apply_ok(Entry::Configure { model: test_model(&["web"]), digest: 2, nodes });
-    let permit = Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true };
+    let permit = Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true, kept: [].into() };
     cluster.assert_rejected("R-LEDGER-4", permit.clone());
 
     cluster.continue_alone();
@@ -217,7 +217,12 @@ fn a_required_address_probe_lasts_until_the_address_is_started() {
     let mut cluster = Cluster::new(&["10.0.0.1"]);
     cluster.apply_ok(Cluster::assign("10.0.0.1", "b"));
     cluster.continue_alone();
-    cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: false });
+    cluster.apply_ok(Entry::Forced {
+        node: "b".into(),
+        permit: PermitKind::Unfenced,
+        node_silent: false,
+        kept: [].into(),
+    });
     let nodes = vec!["a".into(), "b".into()];
     cluster.apply_ok(Entry::Configure { model: test_model(&["10.0.0.1@2"]), digest: 2, nodes });
     assert!(
@@ -235,7 +240,12 @@ fn a_required_address_probe_lasts_until_the_address_is_started() {
 fn the_loser_of_a_split_is_unclean_until_it_has_stopped() {
     let mut cluster = Cluster::new(&["10.0.0.1 web"]);
     cluster.continue_alone();
-    cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
+    cluster.apply_ok(Entry::Forced {
+        node: "b".into(),
+        permit: PermitKind::Unfenced,
+        node_silent: true,
+        kept: [].into(),
+    });
     cluster.apply_ok(Cluster::assign("10.0.0.1", "a"));
     let running = vec!["10.0.0.1".into(), "web".into(), "unheard-of".into()];
     cluster.apply_ok(Entry::Unclean { node: "b".into(), reason: "split".into(), running, identity: None });
@@ -257,7 +267,12 @@ fn the_loser_of_a_split_is_unclean_until_it_has_stopped() {
 fn unclean_node_can_report_further_running_resources() {
     let mut cluster = Cluster::new(&["10.0.0.1 web", "mail"]);
     cluster.continue_alone();
-    cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
+    cluster.apply_ok(Entry::Forced {
+        node: "b".into(),
+        permit: PermitKind::Unfenced,
+        node_silent: true,
+        kept: [].into(),
+    });
     let is_unclean_with = |cluster: &Cluster, running: &[&str]| {
         let running: Vec<ResourceId> = running.iter().map(|id| (*id).into()).collect();
         cluster.0.is_unclean_with(&"b".into(), &running)
@@ -278,7 +293,12 @@ fn unclean_node_can_report_further_running_resources() {
 fn a_node_with_a_new_identity_is_not_locked_out_by_its_own_flags() {
     let mut cluster = Cluster::new(&["10.0.0.1 web"]);
     cluster.continue_alone();
-    cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
+    cluster.apply_ok(Entry::Forced {
+        node: "b".into(),
+        permit: PermitKind::Unfenced,
+        node_silent: true,
+        kept: [].into(),
+    });
     let new = NodeIdentity(77);
     cluster.apply_ok(Entry::Unclean {
         node: "b".into(),
@@ -333,7 +353,12 @@ fn another_identity_cannot_take_a_name_in_use() {
 
     // Once the old identity has no vote and no flag, a node that has lost its disk may rejoin as a new member
     // (R-LEDGER-3).
-    cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
+    cluster.apply_ok(Entry::Forced {
+        node: "b".into(),
+        permit: PermitKind::Unfenced,
+        node_silent: true,
+        kept: [].into(),
+    });
     cluster.apply_ok(other);
 }
 
@@ -576,7 +601,7 @@ fn fence_entries_require_their_wire_version() {
     };
     let permit = PermitKind::Fenced;
     let alone = Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1)], permit: Some(permit) };
-    let forced = Entry::Forced { node: "b".into(), permit, node_silent: true };
+    let forced = Entry::Forced { node: "b".into(), permit, node_silent: true, kept: [].into() };
 
     for version in [2, 3] {
         let mut lost = Cluster(cluster.0.clone());
@@ -733,7 +758,12 @@ fn a_forced_stop_report_clears_no_flag() {
 fn the_wire_version_is_not_raised_while_a_node_is_absent() {
     let mut cluster = Cluster::new(&["web"]);
     cluster.continue_alone();
-    cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
+    cluster.apply_ok(Entry::Forced {
+        node: "b".into(),
+        permit: PermitKind::Unfenced,
+        node_silent: true,
+        kept: [].into(),
+    });
     cluster.assert_rejected("R-TAKE-1", raise_version_entry(2, &[("a", 10, 2), ("b", 20, 2)]));
     cluster.apply_ok(Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: Incarnation(21) });
     cluster.apply_ok(raise_version_entry(2, &[("a", 10, 2), ("b", 21, 2)]));

@@ -12,6 +12,7 @@ pub(crate) mod adoption;
 mod blocked_ports;
 mod boot;
 pub(crate) mod connectivity;
+mod data_owners;
 pub(crate) mod foreign_addresses;
 mod graph;
 pub(crate) mod heartbeat;
@@ -20,6 +21,7 @@ pub(crate) mod node_list;
 pub(crate) mod paths;
 mod proposals;
 pub(crate) mod quorum;
+mod reach;
 mod reload;
 pub(crate) mod replica;
 mod reports;
@@ -114,6 +116,9 @@ pub(crate) struct Cluster {
     failed_at: BTreeMap<ResourceId, u64>,
     #[serde(default, skip_serializing_if = "Adoptions::is_empty")]
     adoptions: Adoptions,
+    /// The node for which each group that holds data is waiting (R-TAKE-21).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    data_owners: BTreeMap<hearth_types::GroupId, NodeName>,
 }
 
 impl Cluster {
@@ -275,6 +280,7 @@ impl Cluster {
             boot_wall_ms: None,
             failed_at: BTreeMap::new(),
             adoptions: Default::default(),
+            data_owners: BTreeMap::new(),
             reported_pings: 0,
             shutdown: None,
             inherited_peer_tiebreaker: daemon.inherited_peer_tiebreaker,

@@ -105,6 +105,13 @@ impl Cluster {
         if permit == PermitKind::Fenced && !self.supports_fenced_permit() { PermitKind::Tiebreaker } else { permit }
     }
 
+    /// Returns the stored permit under which this node runs without its peer. If the peer has left cleanly, the two agreed on
+    /// the epoch, which then stores none.
+    pub(crate) fn permit(&self) -> Option<PermitKind> {
+        let is_left_alone = self.is_sole_voter() && self.pair_peer().is_some();
+        self.cluster_state()?.permit.or(is_left_alone.then_some(PermitKind::Resigned))
+    }
+
     /// Reverses [`Cluster::encode_permit`]. In older protocol versions, a stored `tiebreaker` means `fenced` if ha.cf
     /// has no tiebreaker.
     pub(crate) fn decode_permit(&self, permit: PermitKind) -> PermitKind {

@@ -129,7 +129,8 @@ fn propose_admission(
     if let Err(rejection) = next.apply(next.applied.next(), &entry) {
         // The node has started without its state and reports what it is running. That report replaces its old flags
         // (protocol section 5, `resigned`), and it becomes a new member (R-LEDGER-3).
-        let resignation = Entry::Forced { node: name.clone(), permit: PermitKind::Resigned, node_silent: false };
+        let resignation =
+            Entry::Forced { node: name.clone(), permit: PermitKind::Resigned, node_silent: false, kept: [].into() };
         let has_new_identity =
             matches!(rejection, Rejection::Identity { .. }) && next.apply(next.applied.next(), &resignation).is_ok();
         if !has_new_identity {

@@ -18,6 +18,8 @@ use crate::dc::failure_expiry::FailureAges;
 use crate::dc::flap_damping::FlapDamping;
 use crate::dc::placement_expiry::AcceptedFailures;
 use crate::dc::plans::PlanningState;
+use crate::requests::Requests;
+use hearth_cib::{ClusterState, DATA_RETURN_AUTHOR, Entry};
 use hearth_scheduler::LiveView;
 use hearth_types::{EpochName, Index, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -81,6 +83,18 @@ pub(crate) fn propose_graph(cluster: &mut Cluster) {
     }
 }
 
+/// Requests the return of each waiting data group to the node that used the data last, once that node has rejoined (R-TAKE-21).
+pub(crate) fn propose_data_returns(cluster: &mut Cluster, requests: &mut Requests) {
+    for (group, node) in cluster.data_owners().clone() {
+        let is_due =
+            |state: &ClusterState| state.check_node_assignable(&node).is_ok() && !state.placements.contains_key(&group);
+        if cluster.state_with_pending().is_some_and(is_due) {
+            let (request, by) = (requests.next_request(cluster), DATA_RETURN_AUTHOR.into());
+            cluster.propose(Entry::Move { request, groups: vec![group], to: Some(node), away_from: None, by });
+        }
+    }
+}
+
 impl Dc {
     /// Returns the next time at which the DC has work without any other input: groups remain to be planned, or a ping
     /// count will have been stable for a lease (R-MEM-9). Returns `None` if this node is not the DC.
@@ -105,6 +119,7 @@ impl Dc {
             quarantined,
             foreign_addresses,
             blocked_ports: cluster.blocked_failbacks(),
+            data_owners: cluster.data_owners().clone(),
             model: cluster.planning_model(),
         }
     }

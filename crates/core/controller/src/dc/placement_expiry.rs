@@ -96,12 +96,13 @@ impl Dc {
     }
 }
 
-/// Returns true if a failback or the last move of a drill is complete.
+/// Returns true if a failback, the last move of a drill or the return to the newest data is complete.
 fn is_return_complete(state: &ClusterState, group: &GroupId, placement: &RequestedPlacement) -> bool {
     let has_arrived = || {
         let Some((spec, owner)) = state.model.group(group).zip(state.assignments.get(group)) else { return false };
-        placement.allows_node(&owner.node)
+        (placement.allows_node(&owner.node) || placement.kind() == PlacementKind::DataReturn)
             && state.included_members(spec).iter().all(|member| state.is_started(&member.id, &owner.node))
     };
-    matches!(placement.kind(), PlacementKind::Failback | PlacementKind::DrillReturn) && has_arrived()
+    matches!(placement.kind(), PlacementKind::Failback | PlacementKind::DrillReturn | PlacementKind::DataReturn)
+        && has_arrived()
 }

@@ -2,9 +2,11 @@
 //! changes anything.
 
 use crate::cluster::Cluster;
+use crate::cluster::connectivity::third_machines::Reach;
 use crate::epoch::EpochState;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
+use crate::lease::isolation::NETWORK_WAIT;
 use crate::lease::participation::may_resume_alone;
 use crate::lease::peer_reset::{
     peer_reset_proven_at, peer_reset_time, takeover_delay_after_lock, unseen_peer_reset_delay,
@@ -68,7 +70,9 @@ impl EpochState {
         let is_fenced = peer.is_some_and(|peer| fencing.fencing_confirmation(cluster, peer).is_some());
         // A frozen peer answers until its own lease ends, and its deadtime may be longer than the local one (R-LEASE-14).
         let lost_at = match peer.filter(|_| !is_fenced) {
-            Some(peer) => lost_at.max(members.silent_since(peer) + cluster.longest_deadtime(peer)),
+            Some(peer) => lost_at
+                .max(members.silent_since(peer) + cluster.longest_deadtime(peer))
+                .max(cluster.network_proven_at()),
             None => lost_at,
         };
 
@@ -78,6 +82,10 @@ impl EpochState {
             _ => cluster.any_sign_of_life(now).map(|_| SignOfLife::Indirect),
         };
 
+        let awaits_power_status = situation == TakeoverSituation::Reboot
+            && now < members.started_at() + NETWORK_WAIT
+            && peer.is_some_and(|peer| self.may_peer_be_serving(cluster, lease, fencing, peer));
+
         PeerEvidence {
             local_fault: local_fault(cluster, lease),
             cluster_size: cluster_size(cluster),
@@ -85,7 +93,10 @@ impl EpochState {
             sign_of_life,
             lost_at,
             is_fenced,
-            policy_mismatch: peer.and_then(|peer| peer_rule_mismatch(cluster, fencing, situation, peer)),
+            is_fence_simulated: peer.is_some_and(|peer| fencing.is_confirmation_simulated(cluster, peer)),
+            policy_mismatch: peer
+                .and_then(|peer| peer_rule_mismatch(cluster, fencing, situation, peer))
+                .or(awaits_power_status.then_some(PolicyMismatch::PowerUnknown)),
             pings: ping_evidence(cluster, now),
             host_probe: peer.map_or(HostProbe::NoAddress, |peer| self.host_probe(cluster, peer, now)),
             disk_lock: peer.and_then(|peer| disk_lock_evidence(cluster, lease, peer, now)),
@@ -115,7 +126,7 @@ pub(super) fn local_fault(cluster: &Cluster, lease: &Lease) -> Option<LocalFault
         (lease.is_suspended(), LocalFault::Listening),
         (cluster.local_incompatibility().is_some(), LocalFault::VersionRefused),
         (cluster.shutdown().is_some(), LocalFault::ShuttingDown),
-        (lease.is_cut_off(cluster), LocalFault::Isolated),
+        (lease.is_cut_off(cluster) || cluster.reach(cluster.last_wake_at()) == Reach::Undecided, LocalFault::Isolated),
     ];
     faults.into_iter().find_map(|(applies, fault)| applies.then_some(fault))
 }

@@ -3,19 +3,22 @@
 //! | question | file |
 //! | --- | --- |
 //! | **May this node take over, or resume alone?** | `evidence`, `takeover`; the explanation is in `waiting` |
+//! | May a node that has booted use data? | `data` |
 //! | May a minority continue, or a majority take over without fencing? | `survivor` |
 //! | Does another host use an address that this node will add? | `address_probe`; explanation and override in `blocking` |
 //! | Has a lost node of a cluster of three or more stopped? | `proofs` |
 //! | How does a node join an epoch? | `join`, `refused`, `voters` |
-//! | Which of two diverged epochs wins? | `split_brain`; with three or more nodes, `lost_epoch` |
+//! | Which of two diverged epochs wins? | `offer`, `split_brain`; with three or more nodes, `lost_epoch` |
 //! | What may this node start and keep? | `rights` |
 //! | May the peer take over because this node's disk has failed? | `resign` |
 
 mod address_probe;
 mod blocking;
+mod data;
 pub(crate) mod evidence;
 mod join;
 mod lost_epoch;
+mod offer;
 pub(crate) mod proofs;
 pub(crate) mod refused;
 pub(crate) mod resign;

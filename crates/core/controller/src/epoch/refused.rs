@@ -51,7 +51,12 @@ pub(crate) fn propose_refused_peer_reports(cluster: &mut Cluster, epoch: &EpochS
             let (running, identity) = (join.possibly_active.clone(), node.identity.map(|_| join.identity));
             entries.push(Entry::Unclean { node: name.clone(), reason, running, identity });
         } else if join.possibly_active.is_empty() && state.resources_active_on(name).next().is_some() {
-            entries.push(Entry::Forced { node: name.clone(), permit: PermitKind::Resigned, node_silent: false });
+            entries.push(Entry::Forced {
+                node: name.clone(),
+                permit: PermitKind::Resigned,
+                node_silent: false,
+                kept: [].into(),
+            });
         }
     }
 

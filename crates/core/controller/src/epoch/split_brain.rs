@@ -326,30 +326,7 @@ impl EpochState {
                 Some(SplitReport { local_epoch: epoch.clone(), peer_epoch, loser_resources: None, reported: false });
         }
 
-        let weight = cx.cluster.replica().resources_at_split();
-        let running =
-            cx.cluster.cluster_state().map(|state| state.resources_active_on(cx.cluster.local()).cloned().collect());
-        // A node that is shutting down makes the weakest possible offer. If its epoch won, both sides would stop their
-        // resources.
-        let is_staying = cx.cluster.shutdown().is_none();
-        // A node that has not resumed its epoch since it started runs nothing that a win would preserve.
-        let is_serving = is_staying && lease.confirmed();
-        let reach = cx.cluster.connectivity().carrier_count()
-            + u32::from(cx.cluster.connectivity().ping_counts(now, cx.cluster.config().cluster.timing.lease()).0);
-
-        let local_offer = DivergenceOffer {
-            epoch,
-            node: cx.cluster.local().clone(),
-            permit: cx.cluster.cluster_state().and_then(|state| state.permit).filter(|_| is_serving),
-            connectivity: if is_staying { reach } else { 0 },
-            owned_resource_count: if is_staying { weight } else { 0 },
-            running: running.unwrap_or_default(),
-            age_ms: now.since(self.epoch_began_at).as_millis() as u64,
-            idle_ms: lease
-                .idle_time_before_start()
-                .map(|idle| (idle + now.since(cx.cluster.members().started_at())).as_millis() as u64),
-        };
-
+        let local_offer = self.create_offer(cx.cluster, lease, now, epoch);
         let peer = heartbeat.from.clone();
         self.epoch_comparison = Some(EpochComparison {
             peer,
@@ -452,6 +429,7 @@ impl EpochState {
             .state_with_pending()
             .and_then(|state| state.nodes.get(&peer))
             .is_some_and(|node| node.unclean.is_some());
+        cx.cluster.note_data_used_by(&peer, &running);
         let previous = self.split_report.as_mut().map(|report| report.loser_resources.replace(running.clone()));
         if previous.flatten().is_some_and(|recorded| unclean && running.iter().all(|id| recorded.contains(id))) {
             return;

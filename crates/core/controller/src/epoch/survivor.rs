@@ -168,13 +168,14 @@ impl EpochState {
             true => members.silence_deadline(node),
             false => members.lost_at(node).max(members.silent_since(node) + cx.cluster.longest_deadtime(node)),
         };
+        let network_proven_at = if is_confirmed { Timestamp::ZERO } else { cx.cluster.network_proven_at() };
         let defers_to_peer = is_catching_up(cx.cluster) || (!is_confirmed && is_outranked(cx.cluster));
         let absent_sign = absent.iter().find_map(|node| sign_of_life(cx.cluster, cx.now, node));
 
         let evidence = PeerEvidence {
             local_fault: local_fault(cx.cluster, lease),
             sign_of_life: absent_sign.or(defers_to_peer.then_some(SignOfLife::Heartbeat)),
-            lost_at: absent.iter().map(lost_at).max().unwrap_or(Timestamp::ZERO),
+            lost_at: absent.iter().map(lost_at).fold(network_proven_at, Timestamp::max),
             is_fenced: is_confirmed,
             ..PeerEvidence::after_silence(ClusterSize::Minority)
         };
@@ -280,7 +281,7 @@ fn continue_without_majority(
     };
     for node in absent.iter().filter(|node| !is_settled(node)) {
         let permit = TakeoverPermit { peer: node, kind, releases_all_resources: true, reason: String::new() };
-        entries.push(permit.to_entry(cx.cluster));
+        entries.push(permit.to_entry(cx.cluster, None));
         entries.extend(permit.confirmation_entry(cx.cluster, fencing));
     }
     force_epoch(cx.cluster, lease, kind, entries);

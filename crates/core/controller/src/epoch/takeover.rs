@@ -5,14 +5,15 @@ use crate::Severity;
 use crate::cluster::Cluster;
 use crate::context::{Context, ContextMut};
 use crate::epoch::EpochState;
+use crate::epoch::data::{doubt_entry, has_missed_writes};
 use crate::epoch::evidence::takeover_policy;
 use crate::epoch::waiting::{WaitCondition, permit_reason};
 use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::requests::Requests;
 use hearth_cib::{ClusterState, Entry, MemberState};
-use hearth_fencer::{HostProbe, TakeoverDecision, TakeoverSituation, decide_takeover};
-use hearth_types::{NodeName, PermitKind, ResourceId, ResourceKind, Timestamp};
+use hearth_fencer::{TakeoverDecision, TakeoverSituation, decide_takeover, releases_data};
+use hearth_types::{NodeName, PermitKind, ResourceId, Timestamp};
 
 /// A permit to continue without the peer.
 pub(super) struct TakeoverPermit<'a> {
@@ -24,9 +25,17 @@ pub(super) struct TakeoverPermit<'a> {
 }
 
 impl TakeoverPermit<'_> {
-    pub(super) fn to_entry(&self, cluster: &Cluster) -> Entry {
-        let permit = cluster.encode_permit(self.kind);
-        Entry::Forced { node: self.peer.clone(), permit, node_silent: self.releases_all_resources }
+    /// Returns the entry for this permit. `state` is the cluster state to which it will apply.
+    pub(super) fn to_entry(&self, cluster: &Cluster, state: Option<&ClusterState>) -> Entry {
+        let (node, permit) = (self.peer.clone(), cluster.encode_permit(self.kind));
+        let kept = state.filter(|_| self.keeps_data(cluster)).map(|state| state.data_users_on(&node));
+        Entry::Forced { node, permit, node_silent: self.releases_all_resources, kept: kept.unwrap_or_default() }
+    }
+
+    /// Returns true if the groups that hold data must keep waiting. A larger cluster grants no permit in that case.
+    fn keeps_data(&self, cluster: &Cluster) -> bool {
+        !cluster.has_three_or_more_nodes()
+            && !releases_data(takeover_policy(cluster), self.kind, has_missed_writes(cluster, self.peer))
     }
 
     /// Returns the entry that records who has confirmed that the peer is off, if the permit is stored as `fenced`.
@@ -50,6 +59,7 @@ impl EpochState {
         fencing: &mut Fencing,
     ) -> bool {
         let now = cx.now;
+        lease.blocks_data = self.must_block_data(cx.cluster, lease, fencing, now);
         let Some(situation) = self.takeover_situation(cx.cluster, lease) else {
             return self.evaluate_minority(cx, lease, fencing);
         };
@@ -77,7 +87,7 @@ impl EpochState {
                 if situation == TakeoverSituation::Reboot {
                     // A node must be able to reboot while the operator is working on its peer.
                     let is_in_doubt = blocked_resources.is_some() && !was_taken_out_of_service(cx.cluster, &peer);
-                    let doubt = self.unknown_mounts_entry(cx.cluster, lease, now, &peer).filter(|_| is_in_doubt);
+                    let doubt = self.unknown_use_entry(cx.cluster, lease, &peer, false).filter(|_| is_in_doubt);
                     resume_alone(&mut cx.shared(), lease, Some(reason).filter(|_| kind != PermitKind::Unfenced));
                     return doubt.map(|entry| cx.cluster.propose(entry)).is_some();
                 }
@@ -110,16 +120,21 @@ impl EpochState {
         let TakeoverPermit { peer, kind, reason, .. } = permit;
         discard_unsupported_changes(cx.cluster);
 
-        let forced = permit.to_entry(cx.cluster);
+        // The new epoch treats every accepted entry as decided, and one of them may have given data to the peer.
+        let mut accepted = cx.cluster.cluster_state().cloned();
+        if let Some(state) = accepted.as_mut() {
+            cx.cluster.replica().undecided_entries().for_each(|entry| drop(state.apply(state.applied.next(), entry)));
+        }
+        let forced = permit.to_entry(cx.cluster, accepted.as_ref());
         let text = format!("Continuing without {peer} (permit: {kind}): {reason}.");
         cx.fx.events.record_cause(cx.now, Severity::Warning, "permit", *peer, text);
 
-        let mut entries = vec![forced.clone()];
+        let mut entries = vec![forced];
         if cx.cluster.cluster_state().is_none() {
             entries.insert(0, cx.cluster.configuration_with_agreed_nodes());
-            entries.extend(doubt_entry(peer, "has no saved state", resources_not_released(cx.cluster, &forced, peer)));
-        } else if !permit.releases_all_resources && !lease.confirmed() {
-            entries.extend(self.unknown_mounts_entry(cx.cluster, lease, cx.now, peer));
+            entries.extend(doubt_entry(peer, "has no saved state", resources_not_released(cx.cluster, permit)));
+        } else if !lease.confirmed() && (!permit.releases_all_resources || permit.keeps_data(cx.cluster)) {
+            entries.extend(self.unknown_use_entry(cx.cluster, lease, peer, permit.keeps_data(cx.cluster)));
         }
 
         let still_running =
@@ -134,12 +149,6 @@ impl EpochState {
         entries.extend(permit.confirmation_entry(cx.cluster, fencing));
         force_epoch(cx.cluster, lease, *kind, entries);
         self.peer_resigned_epoch = None;
-    }
-
-    /// Returns the entry that keeps a restarted node from mounting what `peer` may have taken over, if the peer's host is up.
-    fn unknown_mounts_entry(&self, cluster: &Cluster, lease: &Lease, now: Timestamp, peer: &NodeName) -> Option<Entry> {
-        let is_up = matches!(self.host_probe(cluster, peer, now), HostProbe::Answering { .. });
-        doubt_entry(peer, "was down", unguarded_mounts(cluster.cluster_state().filter(|_| is_up)?, lease, peer))
     }
 
     /// Replaces the explanation of why this node is waiting with a more specific one, if no heartbeat path is open or
@@ -190,7 +199,7 @@ fn resume_alone(cx: &mut Context<'_>, lease: &mut Lease, reason: Option<String>)
 pub(super) fn release_lost_peer_resources(cx: &mut ContextMut<'_>, permit: &TakeoverPermit<'_>) -> bool {
     let TakeoverPermit { peer, reason, .. } = permit;
     let Some(state) = cx.cluster.state_with_pending() else { return false };
-    let (mut next, entry) = (state.clone(), permit.to_entry(cx.cluster));
+    let (mut next, entry) = (state.clone(), permit.to_entry(cx.cluster, Some(state)));
     if next.apply(next.applied.next(), &entry).is_err()
         || next.resources_active_on(peer).count() >= state.resources_active_on(peer).count()
     {
@@ -208,12 +217,6 @@ pub(super) fn release_lost_peer_resources(cx: &mut ContextMut<'_>, permit: &Take
     true
 }
 
-/// Returns the entry that marks `running` as possibly active on `peer`, unless it is empty.
-fn doubt_entry(peer: &NodeName, cause: &str, running: Vec<ResourceId>) -> Option<Entry> {
-    let reason = format!("this node {cause} and cannot tell what {peer} has mounted");
-    (!running.is_empty()).then(|| Entry::Unclean { node: peer.clone(), reason, running, identity: None })
-}
-
 /// Returns true if the saved state shows that `peer` was shut down cleanly, or was confirmed to be off.
 fn was_taken_out_of_service(cluster: &Cluster, peer: &NodeName) -> bool {
     cluster.cluster_state().is_some_and(|state| {
@@ -222,26 +225,18 @@ fn was_taken_out_of_service(cluster: &Cluster, peer: &NodeName) -> bool {
     })
 }
 
-/// Returns the file systems that `peer` may have taken over while this node was down, although the saved `state` does not
-/// show them there. This node would otherwise mount them a second time.
-fn unguarded_mounts(state: &ClusterState, lease: &Lease, peer: &NodeName) -> Vec<ResourceId> {
-    let is_mounted_here = |id: &ResourceId| lease.inherited_resources().iter().any(|started| started.spec.id == *id);
-    let mounts = state.model.resources().filter(|(_, spec)| matches!(spec.kind, ResourceKind::Filesystem { .. }));
-    let ids = mounts.map(|(_, spec)| &spec.id);
-    ids.filter(|id| state.active_flag(id, peer).is_none() && !is_mounted_here(id)).cloned().collect()
-}
-
 /// Returns the resources that `permit` would not release for failover, assuming that the peer may have been running
 /// every resource.
-fn resources_not_released(cluster: &Cluster, permit: &Entry, peer: &NodeName) -> Vec<ResourceId> {
+fn resources_not_released(cluster: &Cluster, permit: &TakeoverPermit<'_>) -> Vec<ResourceId> {
+    let peer = permit.peer;
     let Some(mut state) = cluster.empty_shadow_state() else { return Vec::new() };
     let running = state.model.resources().map(|(_, spec)| spec.id.clone()).collect();
     let everything = Entry::Unclean { node: peer.clone(), reason: String::new(), running, identity: None };
 
-    for entry in [&everything, permit] {
-        if state.apply(state.applied.next(), entry).is_err() {
-            return Vec::new();
-        }
+    if state.apply(state.applied.next(), &everything).is_err()
+        || state.apply(state.applied.next(), &permit.to_entry(cluster, Some(&state))).is_err()
+    {
+        return Vec::new();
     }
     state.resources_active_on(peer).cloned().collect()
 }

@@ -5,6 +5,7 @@ use crate::cluster::signs_of_life::IndirectSignOfLife;
 use crate::epoch::EpochState;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
+use crate::lease::isolation::describe_isolation;
 use hearth_fencer::{BlockedResources, LocalFault, PermitEvidence, PolicyMismatch, SignOfLife, WaitReason};
 use hearth_types::{NodeName, PermitKind, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -53,9 +54,9 @@ impl WaitCondition {
             }
             WaitReason::Local(LocalFault::VersionRefused) => cluster.local_incompatibility()?,
             WaitReason::Local(LocalFault::Isolated) => {
+                let (cause, suspects) = describe_isolation(cluster);
                 return Some(WaitCondition::with_remedy(format!(
-                    "no interface of this node has a link; plug in its cables, or if {peer} is off, run `hearth node \
-                     confirm-off {peer}`"
+                    "no {cause}; check {suspects}, or if {peer} is off, run `hearth node confirm-off {peer}`"
                 )));
             }
             WaitReason::NotAPair => "the nodes in ha.cf here differ from the members of the cluster".to_owned(),
@@ -126,7 +127,7 @@ impl WaitCondition {
                 "ha.cf no longer names the tiebreaker, which {peer} may have used since; start {peer}, restart hearthd \
                  here with the previous ha.cf, or if {peer} is off, run {confirm}"
             ),
-            PolicyMismatch::StartsAlone => format!(
+            PolicyMismatch::StartsAlone | PolicyMismatch::PowerUnknown => format!(
                 "{peer} may have run alone since then, and no fence device reports it as off; start {peer}, or \
                  if it is off, run {confirm}"
             ),
@@ -144,7 +145,7 @@ impl WaitCondition {
         let waiting = WaitCondition::for_reason(cluster, lease, now, &peer, reason)?;
         Some(match reason {
             WaitReason::Local(LocalFault::VersionRefused) | WaitReason::Alive(SignOfLife::Indirect) => waiting,
-            WaitReason::Local(LocalFault::Isolated) | WaitReason::NotLostYet => WaitCondition::new(
+            WaitReason::NotLostYet => WaitCondition::new(
                 "this node ran alone before its restart, and the peer may have taken over since".to_owned(),
             ),
             _ => WaitCondition {
@@ -191,6 +192,9 @@ pub(super) fn permit_reason(
         (PermitEvidence::Assumed, PermitKind::Tiebreaker) => {
             let (reached, total) = cluster.connectivity().ping_counts(now, cluster.config().cluster.timing.lease());
             format!("{peer} answers on none of its addresses, and this node reaches {reached} of {total} ping nodes")
+        }
+        (PermitEvidence::Assumed, _) if cluster.config().cluster.fencing.is_simulated() => {
+            format!("no heartbeat from {peer} within deadtime, and the device `null` has switched nothing off")
         }
         (PermitEvidence::Assumed, _) => {
             format!("no heartbeat from {peer} within deadtime, and neither fencing nor a tiebreaker is configured")

@@ -3,13 +3,15 @@
 //! A node that is off is not booting, so the cluster need not wait `initdead` for it (R-MEM-8). A response of "off"
 //! only ends the waiting period, and the node is then handled like any other lost node. With `wait_for_all no`, the
 //! response also lets a node of a pair fence its peer (R-PAIR-6). A lost peer that is off cannot fence back, so it is
-//! fenced without waiting for a turn (R-PAIR-2).
+//! fenced without waiting for a turn (R-PAIR-2). A node that ran alone before its boot asks whether its peer may be running
+//! by now (R-MEM-12).
 
 use crate::cluster::Cluster;
 use crate::context::ContextMut;
 use crate::fencing::right::FencingRight;
 use crate::fencing::{FenceTarget, Fencing};
 use crate::lease::Lease;
+use crate::lease::participation::may_resume_alone;
 use crate::{Output, Severity};
 use hearth_config::FenceKind;
 use hearth_membership::{Liveness, PeerView};
@@ -39,6 +41,9 @@ pub(super) struct StatusQuery {
     last_response_at: Timestamp,
     #[serde(default)]
     issued_at: Timestamp,
+    /// True if a device has reported the node as on, in this query or an earlier one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    was_on: bool,
 }
 
 impl Fencing {
@@ -51,7 +56,8 @@ impl Fencing {
         out: &mut Vec<Output>,
     ) {
         let (members, deadtime) = (cluster.members(), cluster.config().cluster.timing.deadtime);
-        if cluster.config().cluster.timing.is_initdead_explicit && now < members.boot_deadline() {
+        let is_resuming = may_resume_alone(cluster) && lease.blocks_data;
+        if cluster.config().cluster.timing.is_initdead_explicit && now < members.boot_deadline() && !is_resuming {
             // After a power failure, a node that is still off may be about to switch on.
             return;
         }
@@ -59,7 +65,8 @@ impl Fencing {
         // A node that has booted alone cannot start until the peer is reported off. It keeps querying, because the
         // fence device may boot later than this node.
         let is_issued = |target: &FenceTarget| target.fence.is_running() || target.fence.confirmed().is_some();
-        let needs_response = self.is_waiting_to_start_alone(cluster, lease) && !self.fences.values().any(is_issued);
+        let needs_response =
+            (is_resuming || self.is_waiting_to_start_alone(cluster, lease)) && !self.fences.values().any(is_issued);
         let may_end_initdead = now < members.boot_deadline() && self.fences.is_empty();
         if !(needs_response || may_end_initdead) || now.since(members.started_at()) < deadtime {
             return;
@@ -119,7 +126,8 @@ impl Fencing {
         }
 
         let retry_at = (!pending_commands.is_empty()).then_some(now + REQUERY_INTERVAL);
-        let query = StatusQuery { pending_commands, retry_at, last_response_at: now, issued_at: now };
+        let was_on = self.status_queries.get(node).is_some_and(|query| query.was_on);
+        let query = StatusQuery { pending_commands, retry_at, last_response_at: now, issued_at: now, was_on };
         self.status_queries.insert(node.clone(), query);
     }
 
@@ -135,6 +143,22 @@ impl Fencing {
     pub(crate) fn may_have_started_alone(&self, cluster: &Cluster, node: &NodeName) -> bool {
         let is_off = self.is_peer_reported_off(cluster, node) || self.fencing_confirmation(cluster, node).is_some();
         cluster.may_start_alone() && self.fencing_right == FencingRight::Missing && !is_off
+    }
+
+    /// Returns true if this node has booted, and its fence agents give reason to think that the unseen `node` is on. Agents that
+    /// fail give no such reason if other machines answer: the controller of a dead node may have no power either.
+    pub(crate) fn may_be_powered_on(&self, cluster: &Cluster, node: &NodeName) -> bool {
+        let level = cluster.fence_levels(node).into_iter().next().unwrap_or_default();
+        let is_agent =
+            |index: &usize| cluster.fence_devices().get(*index).is_some_and(|it| it.kind == FenceKind::Agent);
+        let has_network = cluster.connectivity().third_machines.has_reached_any();
+        let is_harmless = |query: &StatusQuery| {
+            query.pending_commands.is_empty() && (query.retry_at.is_some() || (has_network && !query.was_on))
+        };
+        self.fencing_right == FencingRight::Missing
+            && !level.is_empty()
+            && level.iter().all(is_agent)
+            && !self.status_queries.get(node).is_some_and(is_harmless)
     }
 
     /// Returns true if the fence devices report `node` as off, which allows this node of a pair to fence it (R-PAIR-6).
@@ -165,8 +189,13 @@ impl Fencing {
     }
 
     /// Handles the result of a device command. Returns true if the command was a power status query.
-    pub(crate) fn handle_status_result(&mut self, cx: &mut ContextMut<'_>, id: FenceId, is_off: bool) -> bool {
-        let now = cx.now;
+    pub(crate) fn handle_status_result(
+        &mut self,
+        cx: &mut ContextMut<'_>,
+        id: FenceId,
+        result: &Result<String, String>,
+    ) -> bool {
+        let (now, is_off) = (cx.now, result.is_ok());
         let found = self
             .status_queries
             .iter_mut()
@@ -178,6 +207,7 @@ impl Fencing {
         // never be free for a fence command.
         query.retry_at = query.retry_at.filter(|_| is_off).map(|_| now + REQUERY_INTERVAL);
         query.last_response_at = now;
+        query.was_on |= result.as_ref().is_err_and(|error| error.ends_with(hearth_types::fence::NODE_IS_ON));
         let is_off = query.retry_at.is_some();
         if cx.cluster.members().peer(node).is_some_and(|peer| peer.liveness != Liveness::NeverSeen) {
             return true;

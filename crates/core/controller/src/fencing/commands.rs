@@ -200,8 +200,9 @@ pub(crate) fn resolve_silent_peer(
     }
 
     if !is_confirmed_off && lease.is_cut_off(cluster) {
-        let help = format!("plug in a cable first; if {node} is off, run `hearth node confirm-off {node}`");
-        let reason = format!("no interface of this node has a link, so it cannot tell whether {node} is off");
+        let (cause, suspects) = crate::lease::isolation::describe_isolation(cluster);
+        let help = format!("check {suspects} first; if {node} is off, run `hearth node confirm-off {node}`");
+        let reason = format!("no {cause}, so it cannot tell whether {node} is off");
         return Err(refused(reason, Some(&help), false));
     }
     Ok(node)
@@ -288,7 +289,7 @@ impl Fencing {
         let may_be_active =
             cluster.cluster_state().is_some_and(|state| state.resources_active_on(node).next().is_some());
         let can_decide = cluster.is_majority_mode() || (cluster.is_sole_voter() && lease.confirmed());
-        if !may_be_active && can_decide {
+        if !may_be_active && !lease.blocks_data && can_decide {
             let addresses = Vec::from_iter(overruled.iter().map(ResourceId::as_str)).join(", ");
             let text = match overruled {
                 [] => format!("Nothing is waiting for {node}, so no confirmation is needed."),

@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::fencing::results::FenceAttempt;
 use crate::fencing::{FenceTarget, Fencing};
 use hearth_cib::{ClusterState, FenceConfirmation};
-use hearth_config::FenceKind;
+use hearth_config::{FenceDevice, FenceKind};
 use hearth_fencer::Fence;
 use hearth_types::{Index, NodeName, ResourceId, Timestamp};
 
@@ -83,6 +83,13 @@ impl Fencing {
         let name = |index: &usize| Some(cluster.fence_devices().get(*index)?.name.clone());
         let names: Vec<String> = target.fence.current_level_devices().iter().map(name).collect::<Option<_>>()?;
         (!names.is_empty()).then_some(FenceConfirmation::Devices(names))
+    }
+
+    /// Returns true if the confirmation that `peer` is off, if there is one, rests only on the device `null`.
+    pub(crate) fn is_confirmation_simulated(&self, cluster: &Cluster, peer: &NodeName) -> bool {
+        let is_null = |index: &usize| cluster.fence_devices().get(*index).is_some_and(FenceDevice::is_null);
+        !self.is_confirmed_by_operator(peer)
+            && self.fences.get(peer).is_some_and(|target| target.fence.current_level_devices().iter().all(is_null))
     }
 
     /// Returns true if an operator has confirmed on this node that `node` is off.

@@ -46,9 +46,13 @@ impl Fencing {
 
             self.require_fence(cluster, now, &node, Duration::ZERO, Some(generation));
             let same_generation = self.fences.get(&node).is_some_and(|target| target.generation == Some(generation));
+            let is_proof = |state: &ClusterState| {
+                !self.is_confirmation_simulated(cluster, &node)
+                    || hearth_forecast::releases_data_unfenced(&cluster.config().cluster, state, &node)
+            };
             let entry = self
                 .fencing_confirmation(cluster, &node)
-                .filter(|_| same_generation)
+                .filter(|_| same_generation && cluster.cluster_state().is_some_and(is_proof))
                 .and_then(|confirmation| self.fenced_entry(cluster, &node, confirmation.encode(), None));
             let Some((entry, pending)) = entry.zip(cluster.state_with_pending()) else { continue };
 

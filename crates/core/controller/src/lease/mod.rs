@@ -8,7 +8,7 @@ pub(crate) mod fence_slot;
 pub(crate) mod gate;
 pub(crate) mod heartbeat;
 mod invariants;
-mod isolation;
+pub(crate) mod isolation;
 pub(crate) mod liveness;
 pub(crate) mod participation;
 pub(crate) mod peer_reset;
@@ -67,6 +67,18 @@ pub(crate) struct Lease {
     /// True if an operator has confirmed all peers as off while this node was cut off, and it has been cut off ever since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_isolation_overruled: bool,
+    /// True while this node has reached no machine since its start, and still waits for one (R-MEM-12).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    awaits_network: bool,
+    /// The last time at which this node was isolated, or had reached no machine yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    last_isolated_at: Option<Timestamp>,
+    /// The interval and the peer addresses with which the driver probes for third machines.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    third_machine_probes: Option<(Duration, Vec<std::net::IpAddr>)>,
+    /// True while no group that holds data may start, because a peer may have used the data since (R-MEM-12).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub blocks_data: bool,
     /// The addresses whose interface has had no carrier for the duration of a lease.
     #[serde(rename = "dark")]
     carrierless_addresses: BTreeSet<ResourceId>,
@@ -223,6 +235,10 @@ impl Lease {
             term: LeaseTerm::No,
             isolated: false,
             is_isolation_overruled: false,
+            awaits_network: false,
+            last_isolated_at: None,
+            third_machine_probes: None,
+            blocks_data: false,
             carrierless_addresses: BTreeSet::new(),
             next_gate_tick_at: Timestamp::ZERO,
             gate_tick_requested: false,
@@ -455,6 +471,11 @@ impl Lease {
     pub(crate) fn may_run_disk_writers(&self, resources: &Resources) -> bool {
         let inherited = self.inherited_resources.iter().filter(|_| !resources.probes_done());
         self.started_resources.iter().chain(inherited).any(|started| started.spec.address().is_none())
+    }
+
+    /// Returns true if a resource that holds data is running on this node.
+    pub(crate) fn is_using_data(&self) -> bool {
+        self.started_resources.iter().any(|started| started.spec.holds_data())
     }
 
     pub(crate) fn watchdog_mut(&mut self) -> &mut Watchdog {

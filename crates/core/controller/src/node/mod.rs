@@ -123,8 +123,11 @@ impl Node {
         let is_heartbeat = matches!(input, Input::Packet { message: Message::Heartbeat(_), .. });
         let is_probe_report = matches!(input, Input::AddressProbesSent { .. });
         // An operation with the expected result, such as a successful monitor, needs no more evaluation than a
-        // deadline.
-        let is_routine = matches!(input, Input::Deadline | Input::OpFinished(_) | Input::OpsFinished { .. });
+        // deadline. Third machines matter only while a peer is late.
+        let is_routine = matches!(
+            input,
+            Input::Deadline | Input::OpFinished(_) | Input::OpsFinished { .. } | Input::ThirdMachinesProbed(_)
+        );
         let is_redundant = match input {
             Input::Packet { link, message, received_at, .. } => !self.handle_packet(now, link, message, received_at),
             Input::Watched { resource } => {
@@ -194,7 +197,8 @@ impl Node {
             | Input::AddressProbesSent { .. }
             | Input::AddressProbeSent { .. }
             | Input::Watched { .. } => {}
-            Input::IdleBatch(_) | Input::ThirdMachinesProbed(_) => {}
+            Input::IdleBatch(_) => {}
+            Input::ThirdMachinesProbed(result) => cluster.handle_third_machine_round(now, result),
             Input::PacketsRefused { link, reason, source, count } => {
                 cluster.handle_refused_packets(fx, now, link, reason, source, count)
             }
@@ -209,14 +213,11 @@ impl Node {
             }
             Input::ForeignAddresses(addresses) => self.agreement.publish_foreign_addresses(cluster, addresses),
             Input::ProcessExited { resource } => self.send_to_executor(now, ExecutorInput::ProcessExited { resource }),
-            Input::PingAnswered { target, sent_at, from } => {
-                let lease = cluster.config().cluster.timing.lease();
-                cluster.connectivity_mut().on_ping_reply(now, (&target, from), sent_at, lease);
-            }
+            Input::PingAnswered { target, sent_at, from } => cluster.handle_ping_reply(now, (&target, from), sent_at),
             Input::OpFinished(result) => self.send_to_executor(now, ExecutorInput::OpFinished(result)),
             Input::OpsFinished { watched, results } => self.handle_op_results(now, watched, results),
             Input::FenceFinished { id, result, duration } => {
-                if !self.fencing.handle_status_result(context!(mut self, now), id, result.is_ok()) {
+                if !self.fencing.handle_status_result(context!(mut self, now), id, &result) {
                     self.fencing.handle_fence_result(context!(self, now), id, result, duration);
                 }
             }
@@ -418,6 +419,7 @@ impl Node {
             self.advance_merge(now);
             self.dc.track_failures(&self.cluster, now);
             self.dc.track_placements(&self.cluster);
+            self.cluster.track_data_owners();
 
             self.fencing.register_disk_keys(context!(self, now), &self.resources, &self.lease);
             if let Some(input) = self.resources.update_foreign_addresses(context!(self, now)) {
@@ -488,6 +490,7 @@ impl Node {
         if !is_idle || !self.idle.is_idle() {
             self.lease.update_gated_addresses(&self.cluster, &mut self.resources, &mut self.fx);
             self.epoch.update_probes(context!(self, now), &self.resources, &self.lease);
+            self.lease.pace_third_machine_probes(context!(self, now));
             self.lease.announce_addresses(&self.resources, &mut self.fx, now);
         }
 

@@ -3,7 +3,7 @@
 use crate::agreement::message::PeerMessage;
 use crate::dc::admission::{propose_admissions, remove_leaving_nodes};
 use crate::dc::node_loss::{evaluate_losses, shrink_voters};
-use crate::dc::propose_graph;
+use crate::dc::{propose_data_returns, propose_graph};
 use crate::epoch::refused::propose_refused_peer_reports;
 use crate::epoch::survivor::awaits_possible_survivor;
 use crate::epoch::voters::send_decided_to_learners;
@@ -203,6 +203,7 @@ impl Node {
         shrink_voters(&mut self.cluster, &self.lease, now);
         self.epoch.invite_voters(&mut self.cluster, &self.lease, now);
         self.dc.propose_placement_ends(&mut self.cluster);
+        propose_data_returns(&mut self.cluster, &mut self.requests);
         // A move that began now would keep its group down until starts are allowed again.
         if !awaits_possible_survivor(&self.cluster, now) {
             self.dc.propose_plan(&mut self.cluster, &mut self.requests, &mut self.fencing, &mut self.fx);

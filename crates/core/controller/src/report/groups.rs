@@ -297,8 +297,9 @@ impl ReportContext<'_> {
 
     /// Returns the reason for every outage that an unplugged node sees. Any other reason would blame its peers.
     fn isolation_reason(&self) -> Option<StopReason> {
-        let text = || "no interface of this node has a link; check its cables".to_owned();
-        self.lease.is_isolated().then(|| StopReason { text: text(), includes_remedy: true })
+        let (cause, suspects) =
+            self.lease.is_isolated().then(|| crate::lease::isolation::describe_isolation(self.cluster))?;
+        Some(StopReason { text: format!("no {cause}; check {suspects}"), includes_remedy: true })
     }
 
     pub(super) fn explain_group(

@@ -116,7 +116,7 @@ impl ReportContext<'_> {
             epoch: state.map(|state| EpochStatus {
                 name: state.epoch.to_string(),
                 voters: state.voters.iter().map(|voter| voter.name.to_string()).collect(),
-                permit: state.permit.map(|permit| self.cluster.decode_permit(permit).to_string()),
+                permit: self.cluster.permit().map(|permit| self.cluster.decode_permit(permit).to_string()),
             }),
             applied: self.cluster.replica().decided_index().0,
             protocol_version: state.map(|state| state.wire_version),
@@ -201,9 +201,8 @@ impl ReportContext<'_> {
         }
 
         if self.lease.is_isolated() {
-            notes.push(
-                "No interface of this node has a link, so the node runs no resources. Check its cables.".to_owned(),
-            );
+            let (cause, suspects) = crate::lease::isolation::describe_isolation(self.cluster);
+            notes.push(format!("No {cause}, so the node runs no resources. Check {suspects}."));
         }
 
         notes.extend(self.cluster.connectivity().member_targets().map(|(target, node)| {

@@ -6,7 +6,7 @@ use crate::report::forecast::describe_first_risk;
 use crate::report::summary::{Headline, clause_about, describe_refused_packets, join_names};
 use crate::report::view::ReportContext;
 use hearth_api::{FailureView, GroupHealth, GroupView, Health, LinkState, NodeState, NodeView, RunState, Status};
-use hearth_forecast::{Forecast, Risk};
+use hearth_forecast::{Forecast, Risk, describe_choice};
 use hearth_model::graph::NodeCheck;
 use hearth_types::output::summarize_failure;
 use hearth_types::{NodeName, PermitKind, Timestamp};
@@ -42,7 +42,8 @@ impl ReportContext<'_> {
             .or_else(|| self.describe_failing_check(status))
             .or_else(|| describe_first_risk(self.cluster.cluster_state()?, status, forecast))
             .or_else(|| describe_dead_links(status))
-            .or_else(|| describe_past_failures(&status.failures));
+            .or_else(|| describe_past_failures(&status.failures))
+            .or_else(|| self.describe_unchosen_wait(status, forecast));
 
         match problem {
             Some(problem) => Headline::new(Health::Degraded, format!("{running}.")).with_detail(problem),
@@ -57,6 +58,14 @@ impl ReportContext<'_> {
                     .with_detail(drained.map(|clause| clause + "."))
             }
         }
+    }
+
+    /// Returns sentences about the groups that would wait for an operator after a failure, although ha.cf does not say so.
+    fn describe_unchosen_wait(&self, status: &Status, forecast: &Forecast) -> Option<String> {
+        let (settings, state) = (&self.cluster.config().cluster, self.cluster.cluster_state()?);
+        let (index, loss, _) = forecast.risks().find(|(.., risk)| risk.is_unchosen_wait(settings))?;
+        let remedy = loss.to_status_view(state, &state.model.groups[index]).remedy?;
+        Some(format!("{} {remedy}{}", describe_unprotected_groups(status, forecast)?, describe_choice(settings)))
     }
 
     /// Returns a group that is running without the members that a command has stopped. Its address may answer without a service.

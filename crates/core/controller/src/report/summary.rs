@@ -2,6 +2,7 @@
 
 use crate::admin::maintenance::maintenance_notice;
 use crate::cluster::Cluster;
+use crate::lease::isolation::describe_isolation;
 use crate::report::risk::describe_unwritable_nodes;
 use crate::report::view::ReportContext;
 use hearth_api::{GroupHealth, GroupView, Health, RunState, Status};
@@ -142,7 +143,8 @@ impl ReportContext<'_> {
             ));
         }
         if self.lease.is_isolated() {
-            return failed("No interface of this node has a link. Check its cables.".to_owned());
+            let (cause, suspects) = describe_isolation(self.cluster);
+            return failed(format!("No {cause}. Check {suspects}."));
         }
 
         let outside = self.cluster.has_no_epoch() || !self.lease.confirmed();

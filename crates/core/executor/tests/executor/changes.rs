@@ -305,7 +305,13 @@ fn reverting_a_change_cancels_the_rest_of_the_restart() {
 #[test]
 fn a_restart_for_a_change_waits_for_the_permission_to_start() {
     let mut node = ExecutorFixture::with_running_groups(&["db"]);
-    node.set_permissions(Permissions { may_keep: true, may_start: false, restart_only: false, not_after: None });
+    node.set_permissions(Permissions {
+        may_keep: true,
+        may_start: false,
+        restart_only: false,
+        blocks_data: false,
+        not_after: None,
+    });
     let mut changed = resource_model(&["db"]);
     changed.groups[0].resources[0].args = vec!["-x".into()];
     node.configure_model(changed);

@@ -99,11 +99,18 @@ fn apply_step(fixture: &mut ExecutorFixture, step: &ScenarioStep) {
         }
         ScenarioStep::SetPermissions(variant) => fixture.set_permissions(match variant {
             0 => NO_PERMISSIONS,
-            1 => Permissions { may_keep: true, may_start: false, restart_only: false, not_after: None },
+            1 => Permissions {
+                may_keep: true,
+                may_start: false,
+                restart_only: false,
+                blocks_data: false,
+                not_after: None,
+            },
             2 => Permissions {
                 may_keep: true,
                 may_start: true,
                 restart_only: false,
+                blocks_data: false,
                 not_after: Some(fixture.now + Duration::from_secs(2)),
             },
             _ => ALL_PERMISSIONS,

@@ -215,15 +215,33 @@ fn an_address_that_is_being_given_up_is_not_announced() {
 #[test]
 fn nothing_starts_without_permission() {
     let mut node = ExecutorFixture::probed(&["web"]);
-    node.set_permissions(Permissions { may_keep: true, may_start: false, restart_only: false, not_after: None });
+    node.set_permissions(Permissions {
+        may_keep: true,
+        may_start: false,
+        restart_only: false,
+        blocks_data: false,
+        not_after: None,
+    });
     node.assign("web");
     assert_eq!(node.pending_ops(), Vec::<String>::new());
     assert!(node.wait_reason("web").is_some());
-    let past = Permissions { may_keep: true, may_start: true, restart_only: false, not_after: Some(node.now) };
+    let past = Permissions {
+        may_keep: true,
+        may_start: true,
+        restart_only: false,
+        blocks_data: false,
+        not_after: Some(node.now),
+    };
     node.set_permissions(past);
     assert_eq!(node.pending_ops(), Vec::<String>::new());
     let soon = node.now + Duration::from_millis(300);
-    node.set_permissions(Permissions { may_keep: true, may_start: true, restart_only: false, not_after: Some(soon) });
+    node.set_permissions(Permissions {
+        may_keep: true,
+        may_start: true,
+        restart_only: false,
+        blocks_data: false,
+        not_after: Some(soon),
+    });
     assert_eq!(node.running_ops[0].not_after, Some(soon), "the agent receives the expiry time");
 }
 
@@ -251,7 +269,13 @@ fn restart_only_permits_only_resources_that_have_run_here() {
 fn a_start_that_began_after_the_lease_expired_is_not_a_failure() {
     let mut node = ExecutorFixture::probed(&["web"]);
     let soon = node.now + Duration::from_millis(300);
-    node.set_permissions(Permissions { may_keep: true, may_start: true, restart_only: false, not_after: Some(soon) });
+    node.set_permissions(Permissions {
+        may_keep: true,
+        may_start: true,
+        restart_only: false,
+        blocks_data: false,
+        not_after: Some(soon),
+    });
     node.assign("web");
     node.now = soon + Duration::from_millis(10);
     node.fail_op("start web");
@@ -263,7 +287,13 @@ fn a_start_that_began_after_the_lease_expired_is_not_a_failure() {
 fn a_start_that_began_within_the_lease_and_fails_later_is_a_failure() {
     let mut node = ExecutorFixture::probed(&["web"]);
     let soon = node.now + Duration::from_millis(300);
-    node.set_permissions(Permissions { may_keep: true, may_start: true, restart_only: false, not_after: Some(soon) });
+    node.set_permissions(Permissions {
+        may_keep: true,
+        may_start: true,
+        restart_only: false,
+        blocks_data: false,
+        not_after: Some(soon),
+    });
     node.assign("web");
     node.now = soon + Duration::from_millis(1);
     node.set_permissions(ALL_PERMISSIONS);
@@ -580,7 +610,7 @@ fn the_loser_of_a_split_stops_its_resources() {
     let permit = Some(PermitKind::Unfenced);
     for entry in [
         Entry::Epoch { name: epoch, voters, permit },
-        Entry::Forced { node: LOCAL_NODE.into(), permit: PermitKind::Unfenced, node_silent: true },
+        Entry::Forced { node: LOCAL_NODE.into(), permit: PermitKind::Unfenced, node_silent: true, kept: [].into() },
         Entry::Assign { group: "10.0.0.1".into(), node: PEER_NODE.into(), reason: "a is lost".into() },
         Entry::Unclean {
             node: LOCAL_NODE.into(),

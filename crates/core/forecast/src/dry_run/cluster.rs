@@ -100,6 +100,7 @@ impl<'a> VirtualCluster<'a> {
             may_keep: true,
             may_start: true,
             restart_only: false,
+            blocks_data: false,
             not_after: None,
         }));
     }

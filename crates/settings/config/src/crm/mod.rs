@@ -399,6 +399,12 @@ impl DeviceReader<'_> {
                 let title = format!("`{name}=false` conflicts with the configured fence devices");
                 self.report_error("unsupported-crm", token, title, "remove the devices, or the property");
             }
+            ("stonith-enabled", _) if parse_boolean(value) == Some(true) && self.file.fence_devices.is_empty() => {
+                let title = format!("`{name}={value}` has no effect, because no fence device is configured");
+                let help = "configure one; until then, groups that hold data wait for `hearth node confirm-off` after a \
+                    failure, unless ha.cf has `unfenced_takeover yes`";
+                self.report.push(warning("no-effect", token.range.clone(), title).help(help));
+            }
             ("no-quorum-policy", _) if value.eq_ignore_ascii_case("ignore") && self.file.cluster.nodes.len() > 2 => {
                 let title = format!("`{name}={value}` is ignored: nodes without a majority stop their resources");
                 self.report.push(warning("no-effect", token.range.clone(), title).help("remove the property"));

@@ -88,6 +88,11 @@ impl Fencing {
         !self.devices.is_empty()
     }
 
+    /// Returns true if a device only simulates fencing, so that a confirmed fence may prove nothing.
+    pub fn is_simulated(&self) -> bool {
+        self.devices.iter().any(FenceDevice::is_null)
+    }
+
     /// Returns true if `recommended_timeouts` can affect a timeout or a turn.
     pub fn uses_recommendations(&self) -> bool {
         self.agent_timeout.is_some() || (self.turn.is_none() && self.timeout > DEFAULT_FENCE_TIME)
@@ -209,6 +214,11 @@ pub struct FenceDevice {
 }
 
 impl FenceDevice {
+    /// Returns true for the plugin `null`, which reports success without switching anything off.
+    pub fn is_null(&self) -> bool {
+        self.kind == FenceKind::Plugin && self.program.ends_with("/null")
+    }
+
     /// Returns true if the node `user` can use this device.
     pub fn is_usable_by(&self, user: &NodeName) -> bool {
         self.user.as_ref().is_none_or(|only| only == user) && !self.barred.contains(user)

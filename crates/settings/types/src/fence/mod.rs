@@ -5,6 +5,10 @@ pub mod reset;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
+/// The error with which [`FenceTask::Status`] fails if the node is on. After any other error, its power is unknown. Recordings
+/// store this text.
+pub const NODE_IS_ON: &str = "the device reports that the node is on";
+
 /// Identifies a command to a fence device. It is unique within an incarnation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FenceId(pub u64);

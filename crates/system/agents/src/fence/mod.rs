@@ -245,7 +245,7 @@ impl FenceCommand<'_> {
             }
             FenceTask::Status => match self.query_is_on().await? {
                 false => Ok("the device reports that the node is off".to_owned()),
-                true => bail!("the device reports that the node is on"),
+                true => bail!(hearth_types::fence::NODE_IS_ON),
             },
         }
     }

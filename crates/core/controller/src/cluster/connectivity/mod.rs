@@ -8,6 +8,7 @@ mod isolation;
 pub(crate) mod scripts;
 #[cfg(test)]
 mod table;
+pub(crate) mod third_machines;
 
 use crate::Carrier;
 pub(crate) use address_probes::describe_probe_reply;
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
+use third_machines::ThirdMachines;
 
 /// How long a carrier must be present before it counts as restored. The delay doubles with each flap within
 /// [`CARRIER_FLAP_WINDOW`].
@@ -110,6 +112,8 @@ pub(crate) struct Connectivity {
     /// When each peer last began to report resources that it cannot serve, for example because it has lost a carrier.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     peer_faults: BTreeMap<NodeName, Timestamp>,
+    #[serde(default)]
+    pub third_machines: ThirdMachines,
 }
 
 impl Connectivity {
@@ -128,6 +132,7 @@ impl Connectivity {
             majority_since: None,
             path_interfaces: BTreeSet::new(),
             has_no_open_path: false,
+            third_machines: ThirdMachines::default(),
             probes: AddressProbes::default(),
             scripts: InstalledScripts::default(),
             awaited: AwaitedInterfaces::default(),
@@ -338,16 +343,17 @@ impl Connectivity {
         self.ports.get(interface?)
     }
 
-    /// Records an echo reply from a ping target. For a ping group, `from` is the host that replied.
+    /// Records an echo reply from a ping target. For a ping group, `from` is the host that replied. Returns false if
+    /// the reply is ignored, because it comes from the cluster itself.
     pub(crate) fn on_ping_reply(
         &mut self,
         now: Timestamp,
         (target, from): (&str, Option<IpAddr>),
         sent_at: Timestamp,
         lease: Duration,
-    ) {
+    ) -> bool {
         if from.is_some_and(|from| self.member_addresses.contains_key(&from) || self.virtual_ips.contains(&from)) {
-            return;
+            return false;
         }
 
         let had_majority = self.ping_majority_until(lease).is_some_and(|end| now < end);
@@ -358,6 +364,7 @@ impl Connectivity {
         if has_majority && !had_majority {
             self.majority_since = Some(now);
         }
+        true
     }
 
     /// Returns for how long more than half of the ping nodes have replied, without a gap as long as `lease`.

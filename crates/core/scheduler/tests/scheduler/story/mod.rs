@@ -166,7 +166,12 @@ impl Scenario {
             }
             ["forced", node, options @ ..] => {
                 let node_silent = options.contains(&"silent");
-                self.commit(Entry::Forced { node: (*node).into(), permit: PermitKind::Unfenced, node_silent })
+                self.commit(Entry::Forced {
+                    node: (*node).into(),
+                    permit: PermitKind::Unfenced,
+                    node_silent,
+                    kept: [].into(),
+                })
             }
             ["lost", node] => {
                 let generation = self.cluster_state.nodes[&NodeName::from(*node)].generation;

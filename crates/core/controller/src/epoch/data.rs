@@ -1,0 +1,78 @@
+//! Keeps a node of a pair that has booted from using data that its peer may have used in the meantime (R-MEM-12).
+
+use crate::cluster::Cluster;
+use crate::cluster::connectivity::third_machines::Reach;
+use crate::epoch::EpochState;
+use crate::fencing::Fencing;
+use crate::lease::Lease;
+use hearth_cib::{ClusterState, Entry};
+use hearth_fencer::HostProbe;
+use hearth_types::{MembershipGeneration, NodeName, ResourceId, ResourceKind, ResourceSpec, Timestamp};
+
+impl EpochState {
+    /// Returns true while a node that has booted must not start groups that hold data, because it cannot tell whether it
+    /// would receive the heartbeats of a running peer.
+    pub(super) fn must_block_data(&self, cluster: &Cluster, lease: &Lease, fencing: &Fencing, now: Timestamp) -> bool {
+        let is_undecided = !lease.confirmed() || lease.blocks_data;
+        let Some(peer) = cluster.any_pair_peer().filter(|_| is_undecided && has_booted_alone(cluster, lease)) else {
+            return false;
+        };
+        let is_network_unproven = cluster.reach(now) == Reach::NotYet || now < cluster.network_proven_at();
+        fencing.fencing_confirmation(cluster, &peer).is_none()
+            && (is_network_unproven || self.may_peer_be_serving(cluster, lease, fencing, &peer))
+    }
+
+    /// Returns true if the fence devices suggest that the silent `peer` is running. If its host answers, its heartbeats would
+    /// arrive too.
+    pub(super) fn may_peer_be_serving(
+        &self,
+        cluster: &Cluster,
+        lease: &Lease,
+        fencing: &Fencing,
+        peer: &NodeName,
+    ) -> bool {
+        has_booted_alone(cluster, lease)
+            && fencing.may_be_powered_on(cluster, peer)
+            && !matches!(self.host_probe(cluster, peer, cluster.last_wake_at()), HostProbe::Answering { .. })
+    }
+
+    /// Returns the entry that keeps a restarted node from using what `peer` may have taken over: the file systems if the
+    /// peer's host is up, and all data if `keeps_data`.
+    pub(super) fn unknown_use_entry(
+        &self,
+        cluster: &Cluster,
+        lease: &Lease,
+        peer: &NodeName,
+        keeps_data: bool,
+    ) -> Option<Entry> {
+        let is_up = matches!(self.host_probe(cluster, peer, cluster.last_wake_at()), HostProbe::Answering { .. });
+        let is_in_doubt = |spec: &&ResourceSpec| {
+            (is_up && matches!(spec.kind, ResourceKind::Filesystem { .. })) || (keeps_data && spec.holds_data())
+        };
+        let is_running_here =
+            |id: &ResourceId| lease.inherited_resources().iter().any(|started| started.spec.id == *id);
+        let state = cluster.cluster_state()?;
+        let ids = state.model.resources().map(|(_, spec)| spec).filter(is_in_doubt).map(|spec| &spec.id);
+        let unflagged = ids.filter(|id| state.active_flag(id, peer).is_none() && !is_running_here(id));
+        doubt_entry(peer, "was down", unflagged.cloned().collect())
+    }
+}
+
+/// Returns true if this daemon has found nothing running, and has received nothing from a peer.
+fn has_booted_alone(cluster: &Cluster, lease: &Lease) -> bool {
+    cluster.any_peer_heard_at().is_none() && lease.inherited_resources().is_empty()
+}
+
+/// Returns true if this node has left a running peer behind, and has not been in a cluster with it since.
+pub(super) fn has_missed_writes(cluster: &Cluster, peer: &NodeName) -> bool {
+    let has_joined = |state: &ClusterState| {
+        state.nodes.get(peer).is_some_and(|node| node.generation != MembershipGeneration::default())
+    };
+    !cluster.replica().abandoned_epochs().is_empty() && !cluster.cluster_state().is_some_and(has_joined)
+}
+
+/// Returns the entry that marks `running` as possibly active on `peer`, unless it is empty.
+pub(super) fn doubt_entry(peer: &NodeName, cause: &str, running: Vec<ResourceId>) -> Option<Entry> {
+    let reason = format!("this node {cause} and cannot tell what {peer} is running");
+    (!running.is_empty()).then(|| Entry::Unclean { node: peer.clone(), reason, running, identity: None })
+}
