@@ -2,7 +2,7 @@
 //!
 //! The crate uses its own sockets to talk to the kernel. It starts no program, and writes no file except the interface
 //! settings that R-LEASE-11 and R-LEASE-16 need, and their original values. Its functions make short system calls and may be called
-//! from any thread. Only [`watch`] needs a tokio runtime, and only [`probe`] has a thread of its own.
+//! from any thread. Only [`watch`] needs a tokio runtime, and only [`probe`] has threads of its own.
 #![deny(unsafe_code)]
 
 pub mod address;
@@ -15,6 +15,7 @@ pub mod interface_cache;
 pub mod link;
 pub mod netlink;
 pub mod probe;
+pub mod tables;
 pub mod tcp;
 pub mod watch;
 

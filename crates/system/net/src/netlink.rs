@@ -337,8 +337,14 @@ impl Netlink {
     }
 
     /// Dumps a long list without storing it, and calls `on_entry` with the body of each entry. Entries that change
-    /// during the dump may be missed.
-    pub fn stream_dump(&self, kind: u16, header: &[u8], mut on_entry: impl FnMut(&[u8])) -> io::Result<()> {
+    /// during the dump may be missed. After `limit` entries the dump is abandoned, and the socket must not be used again.
+    pub fn stream_dump(
+        &self,
+        kind: u16,
+        header: &[u8],
+        mut limit: usize,
+        mut on_entry: impl FnMut(&[u8]),
+    ) -> io::Result<()> {
         let _guard = self.request_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let (sequence, mut builder) = (self.next_sequence(), MessageBuilder::default());
         builder.message(kind, REQUEST | DUMP, sequence, header, |_| {});
@@ -353,8 +359,10 @@ impl Netlink {
                 match message.error() {
                     Some(0) => return Ok(()),
                     Some(code) => return Err(io::Error::from_raw_os_error(-code)),
+                    None if limit == 0 => return Ok(()),
                     None => on_entry(&message.body),
                 }
+                limit -= 1;
             }
         }
     }

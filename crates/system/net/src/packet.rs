@@ -16,6 +16,11 @@ pub const ARP_REPLY: u8 = 2;
 const ECHO_REPLY_V6: u8 = 129;
 const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;
+// The instructions of classic BPF.
+const LOAD_BYTE: u16 = 0x30;
+const LOAD_HALF_WORD: u16 = 0x28;
+const JUMP_EQUAL: u16 = 0x15;
+const RETURN: u16 = 0x06;
 
 /// Opens a non-blocking packet socket that only sends.
 pub fn open_sender() -> io::Result<Socket> {
@@ -241,10 +246,6 @@ pub fn arp_tick_frame(number: u32) -> Vec<u8> {
 /// Opens a socket for replies. For IP, it receives only echo replies and neighbour advertisements, so that a busy
 /// interface costs little.
 pub(crate) fn open_reply_listener((index, protocol): (u32, u16)) -> io::Result<Socket> {
-    const LOAD_BYTE: u16 = 0x30;
-    const JUMP_EQUAL: u16 = 0x15;
-    const RETURN: u16 = 0x06;
-
     let socket = open_listener(index, protocol)?;
     let (protocol_offset, icmp, type_offset, types) = match protocol {
         IPV4 => (23, libc::IPPROTO_ICMP, 34, [0, 0]),
@@ -262,6 +263,38 @@ pub(crate) fn open_reply_listener((index, protocol): (u32, u16)) -> io::Result<S
         SockFilter::new(RETURN, 0, 0, 0),
     ])?;
     Ok(socket)
+}
+
+/// Opens a socket that receives the ARP and ND packets of an interface. It is bound to all protocols, because only such a
+/// socket sees the requests for a virtual IP that the address gate drops.
+pub(crate) fn open_neighbour_listener(index: u32) -> io::Result<Socket> {
+    let socket = open_sender()?;
+    socket.attach_filter(&[
+        SockFilter::new(LOAD_HALF_WORD, 0, 0, 12),
+        SockFilter::new(JUMP_EQUAL, 6, 0, ARP.into()),
+        SockFilter::new(JUMP_EQUAL, 0, 6, IPV6.into()),
+        SockFilter::new(LOAD_BYTE, 0, 0, 20),
+        SockFilter::new(JUMP_EQUAL, 0, 4, libc::IPPROTO_ICMPV6 as u32),
+        SockFilter::new(LOAD_BYTE, 0, 0, 54),
+        SockFilter::new(JUMP_EQUAL, 1, 0, SOLICITATION.into()),
+        SockFilter::new(JUMP_EQUAL, 0, 1, ADVERTISEMENT.into()),
+        SockFilter::new(RETURN, 0, 0, 0xffff),
+        SockFilter::new(RETURN, 0, 0, 0),
+    ])?;
+    // This saves a clone of each packet that the node sends. Kernels before 4.20 lack the option.
+    let _ = crate::sys::enable_packet_option(&socket, libc::PACKET_IGNORE_OUTGOING);
+    socket.bind(&link_address(index, libc::ETH_P_ALL as u16))?;
+    Ok(socket)
+}
+
+/// Returns the IP and MAC address that a frame from [`open_neighbour_listener`] shows to be in use.
+pub(crate) fn parse_neighbour_sender(frame: &[u8]) -> Option<(IpAddr, [u8; 6])> {
+    let ip = match frame.get(12..14)? == ARP.to_be_bytes() {
+        true => frame.get(28..32),
+        false if frame.get(54) == Some(&SOLICITATION) => frame.get(22..38),
+        false => return parse_advertisement(frame),
+    };
+    Some((crate::link::parse_ip_bytes(ip?)?, frame[6..12].try_into().ok()?))
 }
 
 #[cfg(test)]

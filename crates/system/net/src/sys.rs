@@ -32,11 +32,15 @@ pub(crate) fn link_address(index: u32, protocol: u16) -> SockAddr {
 pub(crate) fn enable_offload_header(socket: &socket2::Socket) -> std::io::Result<()> {
     /// The constant from linux/if_packet.h.
     const PACKET_VNET_HDR: libc::c_int = 15;
+    enable_packet_option(socket, PACKET_VNET_HDR)
+}
+
+/// Turns on a boolean option of a packet socket.
+pub(crate) fn enable_packet_option(socket: &socket2::Socket, option: libc::c_int) -> std::io::Result<()> {
     let (on, length) = (1 as libc::c_int, size_of::<libc::c_int>() as libc::socklen_t);
     // SAFETY: the kernel reads one number, which lives through the call; the descriptor is open.
-    let result = unsafe {
-        libc::setsockopt(socket.as_raw_fd(), libc::SOL_PACKET, PACKET_VNET_HDR, (&raw const on).cast(), length)
-    };
+    let result =
+        unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_PACKET, option, (&raw const on).cast(), length) };
     if result == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
 }
 

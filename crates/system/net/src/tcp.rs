@@ -114,7 +114,7 @@ impl TcpSocketTable {
     fn for_each_socket(&self, mut on_found: impl FnMut(SocketId)) -> io::Result<()> {
         for family in [libc::AF_INET, libc::AF_INET6] {
             let request = SocketId { family: family as u8, id: [0; SOCKET_ID_LEN] }.request();
-            self.0.stream_dump(SOCK_DIAG_BY_FAMILY, &request, |body| {
+            self.0.stream_dump(SOCK_DIAG_BY_FAMILY, &request, usize::MAX, |body| {
                 SocketId::parse(body).into_iter().for_each(&mut on_found)
             })?;
         }

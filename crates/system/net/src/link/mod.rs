@@ -239,7 +239,7 @@ impl Address {
     }
 }
 
-fn parse_ip_bytes(bytes: &[u8]) -> Option<IpAddr> {
+pub(crate) fn parse_ip_bytes(bytes: &[u8]) -> Option<IpAddr> {
     match bytes.len() {
         4 => Some(Ipv4Addr::from(<[u8; 4]>::try_from(bytes).ok()?).into()),
         16 => Some(Ipv6Addr::from(<[u8; 16]>::try_from(bytes).ok()?).into()),

@@ -6,6 +6,7 @@
 mod interfaces;
 mod once;
 mod responders;
+pub mod third_machines;
 
 pub use once::is_neighbour_answering;
 

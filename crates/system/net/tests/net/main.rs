@@ -12,6 +12,8 @@ mod probes;
 mod relay;
 mod saved;
 mod source;
+mod sys;
+mod third_machines;
 mod traffic_block;
 mod virtual_mac;
 mod watch;

@@ -128,7 +128,8 @@ pub fn connect_switch(peers: u32) -> Vec<PeerHost> {
     (2..).take(peers as usize).map(connect).collect()
 }
 
-fn configure_interface(interface: &str, host: u32) {
+/// Gives `interface` the addresses of that host number, and sets it up.
+pub fn configure_interface(interface: &str, host: u32) {
     run(&format!("ip addr add 10.77.0.{host}/24 dev {interface}"));
     run(&format!("ip addr add fd77::{host}/64 dev {interface} nodad"));
     run(&format!("ip link set {interface} up"));

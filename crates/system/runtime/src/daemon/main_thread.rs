@@ -296,7 +296,9 @@ impl MainThread {
                 self.network.set_probed_addresses(resources, self.config.cluster.timing.address_probe_interval());
             }
             Output::ProbePeer { nodes } => self.network.set_probed_peers(nodes),
-            Output::ProbeThirdMachines { .. } => {}
+            Output::ProbeThirdMachines { interval, peer_addresses } => {
+                self.network.set_third_machine_probes(interval, peer_addresses)
+            }
             Output::Announce { resources, burst } => self.network.announce_addresses(&resources, burst),
             Output::Reply { token, reply, more: has_more } => self.clients.send_reply(token, reply, has_more),
             Output::ReplyLater { token, reply, more: has_more } => self.reply_worker.enqueue((token, reply, has_more)),

@@ -7,8 +7,9 @@ use crate::config::files::LocalEnvironment;
 use crate::messages::{LoopMessage, LoopSender};
 use crate::os::realtime;
 use hearth_config::{Config, HeartbeatPath};
-use hearth_controller::{AddressChange, Carrier, ForeignAddress, Input};
+use hearth_controller::{AddressChange, Carrier, ForeignAddress, Input, THIRD_MACHINE_INTERVAL, ThirdMachineProbe};
 use hearth_net::address::HeartbeatEndpoint;
+use hearth_net::probe::third_machines::{RoundResult, ThirdMachineProber};
 use hearth_net::{
     AddressAgent, AddressLoss, AddressProber, Announcer, InterfaceCache, NetEvent, NetworkSnapshot, NetworkWatcher,
     ProbeEvent, ProbeTarget, Relay, ScopedIp,
@@ -40,6 +41,7 @@ pub(crate) struct Network {
     agent: Arc<AddressAgent>,
     announcer: Arc<Announcer>,
     prober: AddressProber<ProbeSubject>,
+    third_machines: ThirdMachineProber,
     cache: Arc<InterfaceCache>,
     watcher: NetworkWatcher,
     /// True if unwatched interfaces have changed since the last update of the address gate.
@@ -81,6 +83,11 @@ impl Network {
             move || realtime::set_helper_priority(realtime),
             move |event| report_probe_event(&sender, event),
         )?;
+        let sender = to_loop.clone();
+        let report = move |result| report_third_machines(&sender, result);
+        let third_machines =
+            ThirdMachineProber::start(cache.clone(), move || realtime::set_helper_priority(realtime), report)?;
+        third_machines.configure(|settings| settings.interval = THIRD_MACHINE_INTERVAL);
         let announcer = Arc::new(Announcer::new(cache.clone())?);
         match Relay::start(move || realtime::set_helper_priority(realtime)) {
             Ok(relay) => agent.set_relay(relay),
@@ -92,6 +99,7 @@ impl Network {
             agent,
             announcer,
             prober,
+            third_machines,
             cache,
             watcher,
             is_gate_update_due: false,
@@ -117,6 +125,21 @@ impl Network {
             (self.may_need_client_interfaces, self.needs_refresh) = (true, true);
         }
         self.virtual_macs.set_scripted(system.has_virtual_mac_script(), &self.agent);
+
+        let cluster = &config.cluster;
+        self.third_machines.configure(|settings| {
+            let needs_probes = cluster.nodes.len() == 2 || cluster.permits.without_majority;
+            settings.peer_count = if needs_probes { cluster.nodes.len() - 1 } else { 0 };
+            settings.ping_nodes = cluster.ping_targets.iter().flat_map(|target| target.addresses.clone()).collect();
+            // The first round precedes the controller's list, and the default router may be a virtual IP.
+            settings.virtual_ips.extend(config.resources.resources().filter_map(|(_, spec)| Some(spec.address()?.ip)));
+        });
+    }
+
+    /// Sets the pace of the probes for third machines, and the addresses that belong to peers (R-MEM-11).
+    pub(crate) fn set_third_machine_probes(&self, interval: Duration, peer_addresses: Vec<IpAddr>) {
+        self.third_machines
+            .configure(|settings| (settings.interval, settings.peer_addresses) = (interval, peer_addresses));
     }
 
     /// Adopts those of the given virtual IPs that are configured permanently on this node. The others are still treated
@@ -326,11 +349,19 @@ impl Network {
             }
         }
 
+        // A daemon that has not received the list of virtual IPs yet keeps those of its configuration.
+        if !self.addresses.is_empty() {
+            self.third_machines.configure(|settings| {
+                settings.virtual_ips = self.addresses.values().map(|address| address.ip).collect();
+                settings.interfaces = self.interfaces.values().flatten().cloned().collect();
+            });
+        }
+
         let is_virtual = |name: &Option<String>| {
             name.as_ref().is_some_and(|name| snapshot.carrier(name) == hearth_net::Carrier::Unknown)
         };
         if self.may_need_client_interfaces && self.interfaces.values().all(is_virtual) {
-            let names = client_interfaces::client_interfaces(&snapshot);
+            let names = client_interfaces::client_interfaces(&snapshot)?;
             watch_interfaces(&self.cache, names.iter().map(String::as_str), &self.to_loop)?;
             self.may_need_client_interfaces = names.is_empty();
         }
@@ -439,6 +470,15 @@ fn report_carrier(to_loop: &LoopSender, interface: String, carrier: hearth_net::
         hearth_net::Carrier::Unknown => Carrier::Unknown,
     };
     to_loop.send_input(Input::CarrierChanged { interface, carrier });
+}
+
+fn report_third_machines(to_loop: &LoopSender, result: RoundResult) {
+    to_loop.send_input(Input::ThirdMachinesProbed(match result {
+        RoundResult::Answered => ThirdMachineProbe::Answered,
+        RoundResult::Ambiguous => ThirdMachineProbe::Ambiguous,
+        RoundResult::Unanswered => ThirdMachineProbe::Unanswered,
+        RoundResult::NoTarget => ThirdMachineProbe::NoTarget,
+    }));
 }
 
 /// Turns a probe event into an input for the controller. Runs on the prober's thread.
