@@ -5,6 +5,8 @@ use crate::cluster::connectivity::third_machines::Reach;
 use crate::epoch::EpochState;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
+use crate::lease::isolation::NETWORK_WAIT;
+use crate::lease::participation::may_resume_alone;
 use hearth_cib::{ClusterState, Entry};
 use hearth_fencer::HostProbe;
 use hearth_types::{MembershipGeneration, NodeName, ResourceId, ResourceKind, ResourceSpec, Timestamp};
@@ -17,9 +19,21 @@ impl EpochState {
         let Some(peer) = cluster.any_pair_peer().filter(|_| is_undecided && has_booted_alone(cluster, lease)) else {
             return false;
         };
-        let is_network_unproven = cluster.reach(now) == Reach::NotYet || now < cluster.network_proven_at();
+        // Without a default router, a blocked port looks like an empty network. Only the end of the wait tells them apart.
+        let listened_since = now.saturating_sub(cluster.config().cluster.timing.deadtime);
+        let may_be_blocked = may_resume_alone(cluster)
+            && now < cluster.members().started_at() + NETWORK_WAIT
+            && cluster.connectivity().third_machines.had_reached_nobody(listened_since)
+            && !cluster.members().peer(&peer).is_some_and(|view| view.is_reported_off)
+            && !self.is_host_up(cluster, &peer);
+        let is_network_unproven =
+            may_be_blocked || cluster.reach(now) == Reach::NotYet || now < cluster.network_proven_at();
         fencing.fencing_confirmation(cluster, &peer).is_none()
             && (is_network_unproven || self.may_peer_be_serving(cluster, lease, fencing, &peer))
+    }
+
+    fn is_host_up(&self, cluster: &Cluster, peer: &NodeName) -> bool {
+        matches!(self.host_probe(cluster, peer, cluster.last_wake_at()), HostProbe::Answering { .. })
     }
 
     /// Returns true if the fence devices suggest that the silent `peer` is running. If its host answers, its heartbeats would
@@ -31,9 +45,7 @@ impl EpochState {
         fencing: &Fencing,
         peer: &NodeName,
     ) -> bool {
-        has_booted_alone(cluster, lease)
-            && fencing.may_be_powered_on(cluster, peer)
-            && !matches!(self.host_probe(cluster, peer, cluster.last_wake_at()), HostProbe::Answering { .. })
+        has_booted_alone(cluster, lease) && fencing.may_be_powered_on(cluster, peer) && !self.is_host_up(cluster, peer)
     }
 
     /// Returns the entry that keeps a restarted node from using what `peer` may have taken over: the file systems if the
@@ -45,7 +57,7 @@ impl EpochState {
         peer: &NodeName,
         keeps_data: bool,
     ) -> Option<Entry> {
-        let is_up = matches!(self.host_probe(cluster, peer, cluster.last_wake_at()), HostProbe::Answering { .. });
+        let is_up = self.is_host_up(cluster, peer);
         let is_in_doubt = |spec: &&ResourceSpec| {
             (is_up && matches!(spec.kind, ResourceKind::Filesystem { .. })) || (keeps_data && spec.holds_data())
         };

@@ -151,7 +151,7 @@ impl Fencing {
         let level = cluster.fence_levels(node).into_iter().next().unwrap_or_default();
         let is_agent =
             |index: &usize| cluster.fence_devices().get(*index).is_some_and(|it| it.kind == FenceKind::Agent);
-        let has_network = cluster.connectivity().third_machines.has_reached_any();
+        let has_network = !cluster.connectivity().third_machines.had_reached_nobody(cluster.last_wake_at());
         let is_harmless = |query: &StatusQuery| {
             query.pending_commands.is_empty() && (query.retry_at.is_some() || (has_network && !query.was_on))
         };

@@ -35,6 +35,7 @@ pub(crate) struct ThirdMachines {
     /// True once a round has expected an answer.
     expects_answer: bool,
     unanswered_rounds: u32,
+    first_reached_at: Option<Timestamp>,
     /// The time of the last answer, including those that might have come from a peer.
     reached_at: Option<Timestamp>,
     /// The time of the last answer from a machine that is certainly no peer.
@@ -75,7 +76,7 @@ impl ThirdMachines {
             self.returned_at = now;
         }
         self.unanswered_rounds = 0;
-        self.reached_at = Some(now);
+        (self.first_reached_at, self.reached_at) = (self.first_reached_at.or(Some(now)), Some(now));
         self.known_at = self.reached_at.filter(|_| is_certain).or(self.known_at);
     }
 
@@ -106,8 +107,9 @@ impl ThirdMachines {
         })
     }
 
-    pub(crate) fn has_reached_any(&self) -> bool {
-        self.reached_at.is_some()
+    /// Returns true if the driver is probing, and no machine had answered by the time `at`.
+    pub(crate) fn had_reached_nobody(&self, at: Timestamp) -> bool {
+        self.is_probing && self.first_reached_at.is_none_or(|first| first > at)
     }
 
     /// Returns the time since which the network has worked, as far as the third machines show.
