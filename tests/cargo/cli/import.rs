@@ -201,14 +201,56 @@ fn the_turns_of_a_fenced_pair_are_named_but_are_no_change() {
     assert!(output.contains("[fence-turn] ") && output.contains("Verdict: same behaviour"), "{output}");
 }
 
+fn unfenced_corosync_conf(count: u8) -> String {
+    let node = |number| format!("node {{\nname: db{number}\nring0_addr: 192.0.2.{number}\n}}\n");
+    format!("totem {{\ncrypto_cipher: aes256\n}}\nnodelist {{\n{}}}\n", (1..=count).map(node).collect::<String>())
+}
+
+/// Harm: the import lets two nodes mount a disk without asking, or ends its failover without saying so.
+#[test]
+fn data_fails_over_without_fencing_only_if_that_is_accepted() {
+    let disk = "primitive store Filesystem params device=/dev/sdb1 directory=/srv fstype=ext4\n";
+    let role = "primitive db pgsqlms\nms store db\n";
+    let declared = "primitive store systemd:queue meta data=true\n";
+    for (count, resources) in [2, 3].into_iter().flat_map(|count| [disk, role, declared].map(|text| (count, text))) {
+        for is_accepted in [false, true] {
+            let (conf, cib) = (unfenced_corosync_conf(count), format!("{resources}property stonith-enabled=false\n"));
+            let (output, ha_cf) = import_with_consent(&conf, &cib, is_accepted);
+            let is_named = output.lines().any(|line| line.contains("[wait-for-proof]") && line.contains("store"));
+            let is_written = ha_cf.contains("unfenced_takeover yes\n");
+            assert_eq!((is_named, is_written), (!is_accepted, is_accepted), "{count} nodes, {cib}{output}");
+        }
+    }
+}
+
+/// Harm: the option weakens a cluster that does not need it, or makes its files invalid.
+#[test]
+fn a_fenced_disk_and_a_pair_without_data_need_no_consent() {
+    let fenced = "primitive store Filesystem params device=/dev/sdb1 directory=/srv fstype=ext4\n\
+        primitive pdu stonith:fence_apc params pcmk_host_list=\"db1 db2\"\n";
+    let share = "primitive store Filesystem params device=filer:/www directory=/srv fstype=nfs\n\
+        property stonith-enabled=false\n";
+    for (cib, is_accepted) in [(fenced, false), (fenced, true), (share, false), (share, true)] {
+        let (output, ha_cf) = import_with_consent(COROSYNC_CONF, cib, is_accepted);
+        assert!(!output.contains("wait-for-proof") && !ha_cf.contains("unfenced_takeover"), "{cib}{output}");
+    }
+}
+
+/// Imports a Pacemaker cluster, with `--accept unfenced-takeover` if `is_accepted`. Returns the output and ha.cf.
+fn import_with_consent(corosync_conf: &str, cib: &str, is_accepted: bool) -> (String, String) {
+    let directory = tempfile::tempdir().unwrap();
+    let mut args = vec!["pacemaker", "corosync.conf", "cib"];
+    args.extend(is_accepted.then_some("--accept=unfenced-takeover"));
+    let (code, output) = run_import(directory.path(), &[("corosync.conf", corosync_conf), ("cib", cib)], &args);
+    assert_eq!(code, Some(0), "{output}");
+    (output, read_output(directory.path(), "ha.cf"))
+}
+
 /// Harm: an imported unfenced cluster of three does not fail over, or sends its heartbeats unencrypted.
 #[test]
 fn unfenced_takeover_and_encryption_are_carried_over() {
-    let node = |number| format!("node {{\nname: db{number}\nring0_addr: 192.0.2.{number}\n}}\n");
-    let corosync_conf =
-        format!("totem {{\ncrypto_cipher: aes256\n}}\nnodelist {{\n{}}}\n", [1, 2, 3].map(node).concat());
     let (code, output, files) =
-        import_pacemaker(&corosync_conf, "primitive shop Dummy\nproperty stonith-enabled=false\n");
+        import_pacemaker(&unfenced_corosync_conf(3), "primitive shop Dummy\nproperty stonith-enabled=false\n");
     assert_eq!(code, Some(0), "{output}");
     assert!(files.contains("unfenced_takeover yes\n") && files.contains("1 aes-siv "), "{output}");
 }

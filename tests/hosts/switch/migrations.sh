@@ -338,12 +338,12 @@ scene_pacemaker() {
     watch_owners $FIRST
     before=$(pacemaker_state)
     begin_pings $FIRST
-    desk migrate --yes --accept wait-for-all web1 web2
+    desk migrate --yes --accept wait-for-all,unfenced-takeover web1 web2
     [ "$before" = "$(pacemaker_state)" ] || fail "a process or a role has changed: $before -> $(pacemaker_state)"
     desk migrate --undo --yes web1 web2
     on web1 crm_resource --wait
     on web1 crm_mon -1 | grep -v '^$'
-    desk migrate --yes --accept wait-for-all web1 web2 | tail -n 2
+    desk migrate --yes --accept wait-for-all,unfenced-takeover web1 web2 | tail -n 2
     end_pings "two migrations and an undo"
     [ "$before" = "$(pacemaker_state)" ] || fail "a process or a role has changed: $before -> $(pacemaker_state)"
     switch_off web2

@@ -78,8 +78,8 @@ scene_pacemaker_postgresql() {
     begin_pings "$FIRST"
 
     ! desk migrate --yes web1 web2 >"$LAB/out" 2>&1 || fail "--yes has accepted a change in behaviour"
-    grep -e '--accept wait-for-all' "$LAB/out" || fail "the migration stopped for another reason: $(tail "$LAB/out")"
-    desk migrate --yes --accept wait-for-all web1 web2
+    grep -e '--accept wait-for-all,wait-for-proof' "$LAB/out" || fail "the migration stopped for another reason: $(tail "$LAB/out")"
+    desk migrate --yes --accept wait-for-all,unfenced-takeover web1 web2
     within 60 "the cluster is healthy" is_well web1
     end_pings "the migration" 1500
 
@@ -96,7 +96,7 @@ scene_pacemaker_postgresql() {
     echo "one connection has written $(wc -l <"$LAB/written") rows"
 
     echo "an undo keeps the primary that Hearth has chosen"
-    desk migrate --yes --accept wait-for-all web1 web2 | tail -n 2
+    desk migrate --yes --accept wait-for-all,unfenced-takeover web1 web2 | tail -n 2
     on web1 hearth move dbs:promoted web1
     within 120 "web2 is replicating from web1" is_replicating "$1"
     within 60 "PAF has scored the new standby" on web2 sh -c '/run/hearth/sbin/crm_attribute -N web2 -n master-db -G -q | grep -x 1000'
@@ -107,7 +107,7 @@ scene_pacemaker_postgresql() {
     has_score web1 1001 || fail "Pacemaker has the outdated scores"
 
     echo "after another migration, the standby takes over with every row"
-    desk migrate --yes --accept wait-for-all web1 web2 | tail -n 2
+    desk migrate --yes --accept wait-for-all,unfenced-takeover web1 web2 | tail -n 2
     require_one_owner "the migrations"
     switch_off web1
     within 120 "web2 is the primary" is_primary "$1" "$FIRST"

@@ -132,8 +132,8 @@ class Events:
 
         return Event(f"{self.names[node]} is reconnected", play, self.timing.reconnect, (node,), kind="reconnect")
 
-    def migrate(self, is_undo: bool = False) -> Event:
-        """Runs `hearth migrate`. In the old manager's run, nothing happens."""
+    def migrate(self, is_undo: bool = False, accepted: str = "") -> Event:
+        """Runs `hearth migrate`, and accepts `accepted` or else all excuses. In the old manager's run, nothing happens."""
 
         def play(cluster: Cluster) -> None:
             if not cluster.is_hearth:
@@ -148,7 +148,7 @@ class Events:
             logins = [f"LOGIN_{host.name}={' '.join(host.login_command())}" for host in cluster.hosts]
             command = ["env", f"HEARTH_SSH={GUEST / 'ssh'}", *logins, str(PROGRAMS / "hearth"), "migrate", "--yes"]
             try:
-                option = "--undo" if is_undo else f"--accept={','.join(cluster.manager.excuses)}"
+                option = "--undo" if is_undo else f"--accept={accepted or ','.join(cluster.manager.excuses)}"
                 result = run(*command, option, *self.names)
             except LabError:
                 cluster.observation.harms.add("hearth migrate did not finish")
@@ -192,6 +192,11 @@ class Events:
 
     def removal_scene(self) -> list[Event]:
         return [self.start_old_manager(), self.migrate(), self.remove_old_manager(), self.cut_power(0)]
+
+    def consent_scene(self) -> list[Event]:
+        """Returns a migration that lets data fail over without fencing, and an undo that must remove that setting."""
+        migrate = self.migrate(accepted="unfenced-takeover")
+        return [self.start_old_manager(), migrate, self.migrate(is_undo=True), migrate, self.cut_power(0)]
 
     def fault_scenes(self) -> dict[str, list[Event]]:
         """Returns the classic faults of the owner and of the backup node, each with its repair."""

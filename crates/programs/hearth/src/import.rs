@@ -1,5 +1,6 @@
 //! `hearth import`: translates the files of keepalived or Pacemaker, and reports the outcome for every line.
 
+use crate::check::differences::{UNFENCED_TAKEOVER, WAIT_FOR_PROOF, describe_data_wait, offer_unfenced_takeover};
 use crate::error::{CliError, Exit};
 use crate::hearthd_check;
 use crate::output::write_stdout;
@@ -7,6 +8,7 @@ use clap::{Args, Subcommand};
 use hearth_config::FileKind;
 use hearth_import::pacemaker::{self, Cib, Corosync, NetworkLookup, NodeAddresses};
 use hearth_import::{FileSource, ImportResult, LocalFiles, OutputFile, keepalived};
+use hearth_types::GroupSpec;
 use std::io::Write as _;
 use std::net::IpAddr;
 use std::ops::Range;
@@ -32,6 +34,9 @@ pub(crate) enum ImportCommand {
         corosync: PathBuf,
         /// The output of `cibadmin -Q`, or a file in crm syntax
         cib: PathBuf,
+        /// Let groups that hold data fail over without fencing, as they did under Pacemaker
+        #[arg(long, value_name = "NAME", value_parser = [UNFENCED_TAKEOVER])]
+        accept: Vec<String>,
         #[command(flatten)]
         output: OutputOptions,
     },
@@ -56,12 +61,12 @@ pub(crate) fn run(command: &ImportCommand) -> Result<Exit, CliError> {
             };
             (translate_keepalived(&nodes.iter().map(read).collect::<Result<Vec<_>, _>>()?)?, output)
         }
-        ImportCommand::Pacemaker { corosync, cib, output } => {
+        ImportCommand::Pacemaker { corosync, cib, accept, output } => {
             let (name, text) = crate::crm_file::read_text(cib)?;
             let addresses = local_addresses().unwrap_or_default();
             let nodes = [NodeAddresses { name: "", addresses: &addresses }];
             let network = NetworkLookup { resolve: &pacemaker::resolve_host, nodes: &nodes };
-            (translate_pacemaker(corosync, &mut LocalFiles, (&name, &text), &network)?, output)
+            (translate_pacemaker(corosync, &mut LocalFiles, (&name, &text), &network, accept)?, output)
         }
     };
 
@@ -104,11 +109,13 @@ pub(crate) fn translate_keepalived(nodes: &[keepalived::KeepalivedNode]) -> Resu
 }
 
 /// Translates corosync.conf and the CIB, which is passed as its file name and its text. Prints the errors of the CIB.
+/// `accepted` has the values of `--accept`.
 pub(crate) fn translate_pacemaker(
     corosync: &Path,
     files: &mut dyn FileSource,
     (name, cib): (&str, &str),
     network: &NetworkLookup<'_>,
+    accepted: &[String],
 ) -> Result<ImportResult, CliError> {
     let corosync = Corosync::read(corosync, files).map_err(|error| CliError::from_error(Exit::Configuration, error))?;
     let file = crate::crm_file::parse_crm_file(name.to_owned(), cib)?;
@@ -119,7 +126,23 @@ pub(crate) fn translate_pacemaker(
         line_of: &|offset| file.line_of_crm_offset(offset),
         check: hearthd_check::crm_diagnostics,
     };
-    Ok(check_files(pacemaker::translate(&corosync, &cib, network)))
+    let mut translation = pacemaker::translate(&corosync, &cib, network);
+    translate_unfenced_takeover(&mut translation, accepted);
+    Ok(check_files(translation))
+}
+
+/// Adds `unfenced_takeover yes` where the cluster needs it to fail over as before. If any group holds data, only the
+/// operator may decide that, because two nodes could then write to it.
+fn translate_unfenced_takeover(translation: &mut ImportResult, accepted: &[String]) {
+    let Some(config) = hearthd_check::parse_config(|kind| generated_text(translation, kind)) else { return };
+    let is_allowed = match describe_data_wait(&config) {
+        Some(_) if accepted.iter().any(|name| name == UNFENCED_TAKEOVER) => true,
+        Some(wait) => return translation.add_change(WAIT_FOR_PROOF, offer_unfenced_takeover(&wait)),
+        None => translation.is_unfenced_majority && !config.resources.groups.iter().any(GroupSpec::holds_data),
+    };
+    if let Some(ha_cf) = translation.files.iter_mut().find(|file| is_allowed && file.name == FileKind::HaCf.name()) {
+        ha_cf.text += "unfenced_takeover yes\n";
+    }
 }
 
 /// Refuses an import whose files `hearth check` would reject on any of their nodes.

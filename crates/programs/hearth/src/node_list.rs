@@ -116,7 +116,7 @@ pub(crate) fn remove_node(socket: &Path, options: &NodeRemoveOptions) -> Result<
 /// Prints how the new node list will change failover. If the protection gets weaker and stdin is a terminal, asks for
 /// confirmation.
 fn confirm_change(socket: &Path, change: &NodeListChange, yes: bool) -> Result<(), CliError> {
-    let Some((old, sources)) = running_config(socket) else { return Ok(()) };
+    let Some((old, _)) = running_config(socket) else { return Ok(()) };
     let mut new = old.clone();
     new.cluster.nodes = change.applied_to(&old.cluster.nodes);
     if new.cluster.nodes == old.cluster.nodes
@@ -126,8 +126,8 @@ fn confirm_change(socket: &Path, change: &NodeListChange, yes: bool) -> Result<(
     }
 
     // Unless ha.cf sets it, `unfenced_takeover` is on in a pair without a fence device or a disk tiebreaker.
-    let (cluster, ha_cf) = (&mut new.cluster, sources.ha_cf.unwrap_or_default());
-    if !ha_cf.lines().any(|line| line.trim_start().starts_with("unfenced_takeover")) {
+    let cluster = &mut new.cluster;
+    if cluster.unfenced_takeover.is_none() {
         cluster.permits.unfenced =
             cluster.nodes.len() <= 2 && !cluster.fencing.is_configured() && cluster.tiebreaker_disk.is_none();
     }

@@ -82,6 +82,8 @@ pub struct ImportResult {
     pub files: Vec<OutputFile>,
     /// True if the old manager encrypts its messages, so that the new key must encrypt too.
     pub needs_encryption: bool,
+    /// True if the old manager fails over without fencing among three or more nodes, which Hearth does not by default.
+    pub is_unfenced_majority: bool,
     pub(crate) findings: Vec<ImportFinding>,
 }
 
@@ -89,6 +91,11 @@ impl ImportResult {
     /// Adds a finding that concerns the whole cluster.
     pub(crate) fn add_finding(&mut self, verdict: ImportVerdict, text: impl Into<String>) {
         self.findings.push(ImportFinding { location: String::new(), verdict, text: text.into() });
+    }
+
+    /// Reports a change in behaviour of the whole cluster. `name` identifies it for `hearth migrate --accept`.
+    pub fn add_change(&mut self, name: &'static str, text: String) {
+        self.add_finding(ImportVerdict::Changed(name), text);
     }
 
     /// Refuses the whole import, unless that has happened already.

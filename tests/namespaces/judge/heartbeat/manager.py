@@ -7,7 +7,7 @@ import shutil
 from cluster import Cluster
 from heartbeat.draw import draw_scenes, draw_sites
 from heartbeat.excuses import EXCUSES
-from heartbeat.pair import Pair
+from heartbeat.pair import CONSENT_SCENE, Pair
 from hosts import GUEST, MANAGER_LAYER, Host
 from machine import require
 from model import Manager, Site
@@ -25,8 +25,11 @@ class Heartbeat(Manager):
             raise ValueError("the sites for Heartbeat are drawn; select them with --seed and --only")
         generator = random.Random(options.seed)
         sites = draw_sites(generator)
-        scenes = draw_scenes(generator, sites, list(Pair("", sites[0], []).scenes()))
-        return [Pair(f"{options.seed}.{index:02}", *each) for index, each in enumerate(zip(sites, scenes), 1)]
+        common_scenes = [name for name in Pair("", sites[0], []).scenes() if name != CONSENT_SCENE]
+        scenes = draw_scenes(generator, sites, common_scenes)
+        pairs = [Pair(f"{options.seed}.{index:02}", *each) for index, each in enumerate(zip(sites, scenes), 1)]
+        next(pair for pair in pairs if CONSENT_SCENE in pair.scenes()).chosen_scenes.append(CONSENT_SCENE)
+        return list(pairs)
 
     def install(self, host: Host) -> None:
         """Installs Heartbeat on Hearth's hosts too, because a site keeps the package until it has tested Hearth."""

@@ -14,6 +14,7 @@ FIRST, SECOND = Target("192.0.2.80", 80), Target("192.0.2.81", 81)
 TIMERS = {"short": (500, 4000, 10000), "long": (1000, 12000, 30000)}
 # The seconds for which a node of Hearth lets its peer fence first, in addition to deadtime.
 FENCE_TURN = 20
+CONSENT_SCENE = "migrate-unfenced"
 
 
 class Pair(Site):
@@ -65,7 +66,9 @@ class Pair(Site):
         )
 
     def scenes(self) -> dict[str, list[Event]]:
-        return Events(NAMES, self.timing()).classic_scenes()
+        events = Events(NAMES, self.timing())
+        is_unfenced_disk = self.has_disk and not self.has_power_switch
+        return events.classic_scenes() | ({CONSENT_SCENE: events.consent_scene()} if is_unfenced_disk else {})
 
     def default_scenes(self) -> list[str]:
         return self.chosen_scenes

@@ -5,7 +5,7 @@ use hearth_forecast::{HealthyPreview, Risk};
 use hearth_model::{Constraint, LocationPreference, Model, PlacementUnit, TargetRole};
 use hearth_scheduler::score::UnitExplanation;
 use hearth_types::{GroupSpec, NodeName};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The predicted nodes of one group.
 pub(super) struct Placement<'a> {
@@ -103,6 +103,14 @@ impl<'a> Forecast<'a> {
     /// Returns each group that would not survive the loss of a node, with the reason.
     pub(crate) fn risks(&self) -> impl Iterator<Item = (&'a GroupSpec, &Risk)> {
         self.node_loss_forecast.risks().map(|(index, _, risk)| (&self.config.resources.groups[index], risk))
+    }
+
+    /// Returns the names of the groups that would wait for an operator after a node failure, unless ha.cf asks for that.
+    pub(crate) fn unprotected_groups(&self) -> Option<String> {
+        let is_unchosen = |risk: &Risk| *risk == Risk::NoProof && self.config.cluster.unfenced_takeover.is_none();
+        let waiting = self.risks().filter(|(_, risk)| is_unchosen(risk));
+        let labels: BTreeSet<&str> = waiting.map(|(group, _)| self.config.group_label(&group.id)).collect();
+        (!labels.is_empty()).then(|| Vec::from_iter(labels).join(", "))
     }
 
     /// Returns the groups that would not fail over together with a virtual IP, by their indices and with the reason. With

@@ -2,7 +2,7 @@
 //! are interpreted, and predicts the failover times.
 
 mod addresses;
-mod differences;
+pub(crate) mod differences;
 mod directors;
 mod fault;
 pub(crate) mod forecast;
@@ -41,7 +41,7 @@ pub(crate) fn run(options: &CheckOptions, style: &OutputStyle) -> Result<Exit, C
     let mut parsed = hearth_config::parse(&sources, &files::LocalEnvironment::new(directory));
     if let Some(config) = &mut parsed.config {
         hearth_runtime::read_fence_timeouts(&mut config.cluster.fencing);
-        parsed.diagnostics.extend(differences::describe_fencing_differences(config));
+        parsed.diagnostics.extend(differences::describe_differences(config));
         parsed.diagnostics.extend(kernel::probe_gate(config));
         // Add the most serious findings last, so that they appear directly above the summary.
         parsed.diagnostics.extend(files::find_host_conflicts(&sources, config));

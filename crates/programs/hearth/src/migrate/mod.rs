@@ -20,6 +20,7 @@ mod session;
 
 pub(crate) use node::serve_requests;
 
+use crate::check::differences::UNFENCED_TAKEOVER;
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use clap::Args;
@@ -144,7 +145,7 @@ fn migrate_cluster(
         }
     }
 
-    let outcome = switch_to_hearth(nodes, from)
+    let outcome = switch_to_hearth(nodes, from, &options.accept)
         .map_err(|error| error.help("run the same command again to finish, or add --undo to go back"))?;
     let status =
         match outcome {
@@ -172,7 +173,11 @@ enum SwitchOutcome {
 }
 
 /// Stops the old manager on all nodes, starts hearthd, and waits until hearthd has adopted the resources.
-fn switch_to_hearth(nodes: &mut NodeSessions, from: OldManager) -> Result<SwitchOutcome, CliError> {
+fn switch_to_hearth(
+    nodes: &mut NodeSessions,
+    from: OldManager,
+    accepted: &[String],
+) -> Result<SwitchOutcome, CliError> {
     nodes.call_all(&HelperRequest::Inhibit)?;
 
     if from == OldManager::Pacemaker {
@@ -188,6 +193,9 @@ fn switch_to_hearth(nodes: &mut NodeSessions, from: OldManager) -> Result<Switch
         nodes.call_all(&HelperRequest::Confirm)?;
     }
 
+    if from == OldManager::Heartbeat && accepted.iter().any(|name| name == UNFENCED_TAKEOVER) {
+        nodes.call_all(&HelperRequest::AllowUnfencedTakeover)?;
+    }
     nodes.call_all(&HelperRequest::Adopt)?;
     let started_at = Instant::now();
     loop {

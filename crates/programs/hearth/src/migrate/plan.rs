@@ -4,6 +4,7 @@ use super::protocol::{
     ConfigSummary, GroupSummary, HeartbeatUse, HelperRequest, HelperResponse, NodeFacts, NodeObservation, OldManager,
 };
 use super::session::{NodeSessions, unexpected_response};
+use crate::check::differences::{UNFENCED_TAKEOVER, WAIT_FOR_PROOF, offer_unfenced_takeover};
 use crate::error::{CliError, Exit};
 use crate::import::{new_authkeys, read_keepalived, require_complete, translate_keepalived, translate_pacemaker};
 use crate::output::write_stdout;
@@ -77,7 +78,11 @@ pub(super) fn require_all_nodes(
     Ok(inspections)
 }
 
-fn translate_old_config(nodes: &mut NodeSessions, from: OldManager) -> Result<ImportResult, CliError> {
+fn translate_old_config(
+    nodes: &mut NodeSessions,
+    from: OldManager,
+    accepted: &[String],
+) -> Result<ImportResult, CliError> {
     match from {
         OldManager::Heartbeat => Ok(ImportResult::default()),
         OldManager::Keepalived => {
@@ -98,6 +103,7 @@ fn translate_old_config(nodes: &mut NodeSessions, from: OldManager) -> Result<Im
                 &mut nodes.sessions[0],
                 ("the CIB", &cib),
                 &pacemaker::NetworkLookup { resolve: &pacemaker::resolve_host, nodes: &machines },
+                accepted,
             )
         }
     }
@@ -130,7 +136,7 @@ pub(super) fn make_plan(
         }
     }
 
-    let translation = translate_old_config(nodes, from)?;
+    let translation = translate_old_config(nodes, from, accepted)?;
     // Heartbeat's files are not translated, so their verdict depends on the scripts that are searched below.
     if from != OldManager::Heartbeat {
         write_stdout(&(translation.files_text() + &translation.report_text(false)))?;
@@ -181,6 +187,14 @@ pub(super) fn make_plan(
     }
     if from == OldManager::Heartbeat {
         text.push_str(&describe_script_changes(nodes, inspection, &mut changes)?);
+        if inspection.data_wait.is_some() && accepted.iter().any(|name| name == UNFENCED_TAKEOVER) {
+            text.push_str(
+                "  `unfenced_takeover yes` will be added to ha.cf, so data will fail over without fencing.\n",
+            );
+        } else if let Some(wait) = &inspection.data_wait {
+            changes.insert(WAIT_FOR_PROOF);
+            let _ = writeln!(text, "  [{WAIT_FOR_PROOF}] {}.", sanitize(&offer_unfenced_takeover(wait)));
+        }
         text.push_str(if changes.is_empty() { "Verdict: same behaviour\n" } else { "Verdict: changed behaviour\n" });
     }
     write_stdout(&text)?;

@@ -109,6 +109,8 @@ pub(super) struct ConfigSummary {
     pub(super) mirrored_digest: Option<u64>,
     /// True if Heartbeat gives a label to an address that hearthd adds without one.
     pub(super) loses_labels: bool,
+    /// A description of the groups that would wait after a node failure because of their data.
+    pub(super) data_wait: Option<String>,
 }
 
 /// A use of Heartbeat by a script that does not work with Hearth.
@@ -184,6 +186,9 @@ pub(super) enum HelperRequest {
     PacemakerMaintenance(bool),
     /// Stops the old manager's unit with this index.
     StopUnit(usize),
+    /// Adds `unfenced_takeover yes` to Heartbeat's ha.cf if data would otherwise wait. Heartbeat must have ended, because
+    /// it rejects that line.
+    AllowUnfencedTakeover,
     /// Starts hearthd so that it adopts the running resources.
     Adopt,
     Status,

@@ -3,7 +3,11 @@
 use super::SetupOptions;
 use super::services::{ServiceTests, is_web_service};
 use super::survey::{Interface, SurveyedNode};
+use crate::check::forecast::Forecast;
 use crate::error::{CliError, Exit};
+use crate::hearthd_check::parse_config;
+use hearth_config::FileKind;
+use hearth_types::GroupSpec;
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
@@ -75,14 +79,11 @@ pub(super) fn generate_files(
         }
     }
 
-    // A web server is usually stateless. Only the operator can be sure, so the line is only suggested.
+    // A pair fails over without the line, which would only stop it from waiting while the owner's host still answers.
     let stateless: Vec<&str> = services.iter().map(String::as_str).filter(|name| is_web_service(name)).collect();
     if nodes.len() > 2 && !stateless.is_empty() {
-        let line = format!("stateless {}", stateless.join(" "));
-        let _ = write!(ha_cf, "\n# Lets a service that writes no shared data fail over without fencing.\n#{line}\n");
-        notes.push(format!(
-            "without fencing, services do not fail over from a lost node: if they write no shared data, uncomment `{line}` in ha.cf"
-        ));
+        ha_cf.push_str("\n# These services fail over without fencing. Remove any that writes to shared storage.\n");
+        let _ = writeln!(ha_cf, "stateless {}", stateless.join(" "));
     }
 
     notes.extend(name_resolution_notes(nodes));
@@ -98,7 +99,26 @@ pub(super) fn generate_files(
     words.extend(tests.check.iter().map(|check| format!("check::{check}")));
     words.extend(tests.readiness.iter().map(|test| format!("ready::{test}")));
     let haresources = words.join(" ") + "\n";
+    notes.extend(describe_missing_failover(&ha_cf, &haresources));
     Ok(GeneratedFiles { ha_cf, haresources, notes })
+}
+
+/// Returns a note with the operator's choices if the group would not fail over by itself.
+fn describe_missing_failover(ha_cf: &str, haresources: &str) -> Option<String> {
+    let files = [(FileKind::HaCf, ha_cf), (FileKind::Haresources, haresources)];
+    let config = parse_config(|kind| Some(files.iter().find(|file| file.0 == kind)?.1.to_owned()))?;
+    let group = Forecast::new(&config).unprotected_groups()?;
+    let stateless = match config.resources.groups.iter().any(GroupSpec::holds_data) {
+        true => "",
+        false => "\n  * `stateless SERVICE`, if the service writes to nothing shared",
+    };
+    Some(format!(
+        "{group} will NOT fail over from a silent node until you run `hearth node confirm-off`, because it may still be \
+         running there. The health will be `degraded` until you add one of these to ha.cf, and run `hearth apply`:\n  \
+         * a fence device or a hardware watchdog; see hearth-fencing(7){stateless}\n  \
+         * `unfenced_takeover yes`, to fail over at the risk of two nodes writing the same data\n  \
+         * `unfenced_takeover no`, to keep waiting"
+    ))
 }
 
 /// Returns, for each network that all nodes share, the interfaces in that network in the order of the nodes.
@@ -184,13 +204,27 @@ mod tests {
         generate_files(nodes, &options, tests, &|_| Ok(true))
     }
 
+    /// Harm: the operator believes that a new cluster will fail over, or a database is allowed to run twice.
     #[test]
-    fn suggests_stateless_for_a_web_server_but_not_for_a_database() {
+    fn a_new_cluster_fails_over_or_says_that_it_will_not() {
         let nodes = [1, 2, 3].map(|n| test_node(&format!("web{n}"), &format!("address eth0 10.0.0.{n}/24\n")));
-        let arguments = "--address 10.0.0.50 --service postgresql --service systemd:nginx";
-        let ha_cf = |nodes| generate(nodes, arguments, &ServiceTests::default()).expect("files").ha_cf;
-        assert!(ha_cf(&nodes).ends_with("\n#stateless systemd:nginx\n"));
-        assert!(!ha_cf(&nodes[..2]).contains("stateless"));
+        let disk = "Filesystem::/dev/sdb1::/srv::ext4";
+        for (count, services, stateless, waits) in [
+            (3, "systemd:nginx varnish", Some("stateless systemd:nginx varnish"), false),
+            (3, "postgresql haproxy.service", Some("stateless haproxy.service"), true),
+            (3, disk, None, true),
+            (2, "postgresql nginx", None, false),
+            (2, disk, None, true),
+        ] {
+            let arguments = format!("--address 10.0.0.50 --service {}", services.replace(' ', " --service "));
+            let files = generate(&nodes[..count], &arguments, &ServiceTests::default()).expect("files");
+            assert_eq!(files.ha_cf.lines().find(|line| line.starts_with("stateless")), stateless, "{services}");
+            assert!(!files.ha_cf.contains("unfenced_takeover"), "{services}");
+
+            let note = files.notes.iter().find(|note| note.starts_with("main will NOT fail over"));
+            let offers_stateless = note.map(|note| note.contains("`stateless"));
+            assert_eq!(offers_stateless, waits.then_some(services != disk), "{count} nodes, {services}");
+        }
     }
 
     #[test]

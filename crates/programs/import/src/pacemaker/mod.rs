@@ -208,13 +208,9 @@ fn takeover_settings(
         result.add_finding(ImportVerdict::Changed("no-fence-device"), text);
     }
 
-    if is_pair && is_fenced && !waits_for_all && (has_two_node || !needs_quorum) {
-        "wait_for_all no\n".to_owned()
-    } else if nodes.len() > 2 && !cib.is_fencing_enabled() {
-        "unfenced_takeover yes\n".to_owned()
-    } else {
-        String::new()
-    }
+    result.is_unfenced_majority = nodes.len() > 2 && !cib.is_fencing_enabled();
+    let starts_alone = is_pair && is_fenced && !waits_for_all && (has_two_node || !needs_quorum);
+    if starts_alone { "wait_for_all no\n".to_owned() } else { String::new() }
 }
 
 fn explain_unused(statement: &Statement) -> (ImportVerdict, String) {

@@ -25,6 +25,7 @@ pub(super) const KEEP_CHILDREN_DROP_IN: &str = "[Service]\nRestart=no\nKillMode=
 /// operator's own `initdead` while that line is present.
 const INITDEAD_OVERRIDE_LINE: &str = "initdead 10000m # until `hearth migrate` has finished\n";
 const SUSPENDED_PREFIX: &str = "# suspended by `hearth migrate`: ";
+const UNFENCED_TAKEOVER_LINE: &str = "unfenced_takeover yes # accepted in `hearth migrate`\n";
 
 /// Replaces a file durably.
 pub(super) fn write_file(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
@@ -139,19 +140,38 @@ fn with_initdead_override(bytes: &[u8], waits: bool) -> Vec<u8> {
     let lines = bytes.split_inclusive(|byte| *byte == b'\n').filter(|line| *line != INITDEAD_OVERRIDE_LINE.as_bytes());
     let lines = lines.map(|line| line.strip_prefix(SUSPENDED_PREFIX.as_bytes()).unwrap_or(line));
 
-    let is_initdead =
-        |line: &[u8]| line.trim_ascii_start().get(..8).is_some_and(|keyword| keyword.eq_ignore_ascii_case(b"initdead"));
-    let prefix = |line: &[u8]| if waits && is_initdead(line) { SUSPENDED_PREFIX.as_bytes() } else { b"" };
+    let prefix = |line: &[u8]| if waits && has_keyword(line, "initdead") { SUSPENDED_PREFIX.as_bytes() } else { b"" };
     let first = if waits { INITDEAD_OVERRIDE_LINE.as_bytes() } else { b"" };
     std::iter::once(first).chain(lines.flat_map(|line| [prefix(line), line])).flatten().copied().collect()
 }
 
+fn has_keyword(line: &[u8], keyword: &str) -> bool {
+    line.trim_ascii_start().get(..keyword.len()).is_some_and(|start| start.eq_ignore_ascii_case(keyword.as_bytes()))
+}
+
+/// Returns the contents of ha.cf without `unfenced_takeover`, with which Heartbeat would refuse to start.
+pub(super) fn without_unfenced_takeover(bytes: &[u8]) -> Vec<u8> {
+    let lines = bytes.split_inclusive(|byte| *byte == b'\n');
+    lines.filter(|line| !has_keyword(line, "unfenced_takeover")).flatten().copied().collect()
+}
+
+/// Adds `unfenced_takeover yes` to ha.cf, unless no data would wait without it.
+pub(super) fn allow_unfenced_takeover() -> anyhow::Result<()> {
+    let data_wait = crate::check::differences::describe_data_wait(&parse_config(&[])?.0);
+    data_wait.map_or(Ok(()), |_| edit_ha_cf(|bytes| [UNFENCED_TAKEOVER_LINE.as_bytes(), bytes].concat()))
+}
+
 /// Edits ha.cf so that a new cluster waits for all nodes, or restores it.
 pub(super) fn wait_for_all_nodes(waits: bool) -> anyhow::Result<()> {
+    edit_ha_cf(|bytes| with_initdead_override(bytes, waits))
+}
+
+/// Replaces the contents of ha.cf with the result of `change`. Does nothing if the file does not exist.
+pub(super) fn edit_ha_cf(change: impl Fn(&[u8]) -> Vec<u8>) -> anyhow::Result<()> {
     let path = Path::new(CONFIG_DIR).join("ha.cf");
     let edit = || {
         let bytes = std::fs::read(&path)?;
-        let edited = with_initdead_override(&bytes, waits);
+        let edited = change(&bytes);
         if edited == bytes { Ok(()) } else { files::replace_atomically(&path, &edited) }
     };
     ignore_missing(&path, edit())
@@ -171,6 +191,16 @@ mod tests {
         let active = String::from_utf8_lossy(&edited).to_lowercase();
         assert_eq!(active.lines().filter(|line| line.trim().starts_with("initdead")).count(), 1, "{active}");
         assert_eq!(with_initdead_override(&edited, false), original);
+    }
+
+    /// Guards against Heartbeat refusing to start after an undo, because of a line that only Hearth knows.
+    #[test]
+    fn an_undo_removes_unfenced_takeover_whoever_wrote_it() {
+        let original = b"node a b\r\n# unfenced_takeover is unknown here\nbcast eth0";
+        for line in [UNFENCED_TAKEOVER_LINE, " Unfenced_Takeover no\r\n"] {
+            let edited = with_initdead_override(&[line.as_bytes(), original].concat(), true);
+            assert_eq!(without_unfenced_takeover(&with_initdead_override(&edited, false)), original);
+        }
     }
 
     /// Guards against a later release being unable to read the progress file, and therefore unable to undo a migration.

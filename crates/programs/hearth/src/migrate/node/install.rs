@@ -47,6 +47,7 @@ pub(super) fn summarize_config(new_files: &[OutputFile]) -> anyhow::Result<Confi
         settings_digest: hearth_config::config_digests(&config).0,
         mirrored_digest: hearth_config::mirrored_digest(&config.cluster),
         loses_labels: !labels::interfaces_losing_labels(&config, &system::network_snapshot()?).is_empty(),
+        data_wait: crate::check::differences::describe_data_wait(&config),
     })
 }
 

@@ -168,6 +168,7 @@ impl MigrationHelper<'_> {
         hearthd::kill_and_keep_resources(socket, config)?;
         if *from == OldManager::Heartbeat {
             heartbeat_tools::restore_programs()?;
+            files::edit_ha_cf(files::without_unfenced_takeover)?;
             labels::label_for_heartbeat(config)?;
         }
         if *from == OldManager::Keepalived && !old_manager::is_running(*from) {
@@ -248,6 +249,7 @@ impl MigrationHelper<'_> {
                 }
                 system::run_program(&["systemctl", "stop", unit])?;
             }
+            HelperRequest::AllowUnfencedTakeover => files::allow_unfenced_takeover()?,
             HelperRequest::Adopt => self.adopt()?,
             HelperRequest::Finish => {
                 if let (config, OldManager::Heartbeat | OldManager::Pacemaker) = self.config_and_manager()? {
