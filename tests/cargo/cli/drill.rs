@@ -55,10 +55,10 @@ fn answer_request(mut stream: UnixStream, status: &Mutex<Status>, during_move: &
 
 /// Runs the drill to completion, and returns its output and the group's final node. `during_move` receives the process
 /// id of the drill.
-fn run_drill(port: u16, mut during_move: impl FnMut(Pid) + Send + 'static) -> (Output, Option<String>) {
+fn run_drill(status: Status, port: u16, mut during_move: impl FnMut(Pid) + Send + 'static) -> (Output, Option<String>) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let listener = UnixListener::bind(dir.path().join("control")).expect("a socket");
-    let status = Arc::new(Mutex::new(initial_status()));
+    let status = Arc::new(Mutex::new(status));
     let (sender, pid): (_, Receiver<Pid>) = channel();
     let shared = status.clone();
 
@@ -90,7 +90,8 @@ fn run_drill(port: u16, mut during_move: impl FnMut(Pid) + Send + 'static) -> (O
 fn interrupted_drill_moves_the_group_back() {
     for signal in [Signal::SIGINT, Signal::SIGHUP] {
         let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port").port();
-        let (output, node) = run_drill(port, move |pid| kill(pid, signal).expect("the drill is running"));
+        let (output, node) =
+            run_drill(initial_status(), port, move |pid| kill(pid, signal).expect("the drill is running"));
         assert_eq!((node.as_deref(), output.status.code()), (Some("web1"), Some(1)), "{output:?}");
         assert!(
             String::from_utf8_lossy(&output.stderr).contains("interrupted: 127.0.0.1/8/lo is on web1"),
@@ -105,7 +106,7 @@ fn downtime_lasts_until_the_service_accepts_connections() {
     const SERVICE_DOWNTIME: Duration = Duration::from_millis(400);
     let mut service = Some(TcpListener::bind("127.0.0.1:0").expect("a port"));
     let address = service.as_ref().expect("the service is listening").local_addr().expect("a port");
-    let (output, _) = run_drill(address.port(), move |_| {
+    let (output, _) = run_drill(initial_status(), address.port(), move |_| {
         drop(service.take());
         std::thread::sleep(SERVICE_DOWNTIME);
         service = Some(TcpListener::bind(address).expect("the same port"));
@@ -115,4 +116,18 @@ fn downtime_lasts_until_the_service_accepts_connections() {
     let waited_ms = report["steps"][0]["waited_ms"].as_u64().expect("a number");
     assert!(waited_ms >= SERVICE_DOWNTIME.as_millis() as u64, "{report}");
     assert_eq!(report["served"], true);
+}
+
+/// Harm: a cluster whose disk has no fencing can no longer be drilled, or a drill begins in spite of a fault.
+#[test]
+fn only_a_fault_prevents_a_drill() {
+    let service = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = service.local_addr().expect("a port").port();
+    let mut status = Status { health: "degraded".into(), is_only_unprotected: true, ..initial_status() };
+    let (output, _) = run_drill(status.clone(), port, |_| {});
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+
+    status.degrade();
+    let (output, _) = run_drill(status, port, |_| {});
+    assert!(String::from_utf8_lossy(&output.stderr).contains("not healthy"), "{output:?}");
 }

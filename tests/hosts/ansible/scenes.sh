@@ -244,6 +244,9 @@ scene_upgrade() {
     end_service_watch "upgrading"
 }
 
+# With three nodes and no fencing, nginx does not fail over. The role must work in spite of that degraded health.
+is_only_unprotected() { on "$1" hearth status --json | grep '"is_only_unprotected": true'; }
+
 scene_nodes() {
     clean_hosts "$1" "$2" web1 web2 web3
     changes "a new cluster"
@@ -253,14 +256,14 @@ scene_nodes() {
     predicts "a third node"
     output_has "will no longer fail over"
     changes "a third node"
-    require "a healthy third node" is_well web3
+    require "a working third node" is_only_unprotected web3
     is_idempotent "with three nodes"
 
     on web2 hearth stop
     within 30 "web2 has ended" have_ended web2
     on web2 sh -c 'dpkg --purge hearth && rm -r /etc/ha.d' >/dev/null
     changes "a replacement for web2"
-    require "a healthy replacement" is_well web2
+    require "a working replacement" is_only_unprotected web2
 
     inventory web1 web2
     set_variable hearth_ha_cf "$HA_CF"
@@ -272,7 +275,7 @@ scene_nodes() {
     inventory web1 web2 web3
     set_variable hearth_ha_cf "${HA_CF/web2/web2 web3}"
     changes "the removed node again"
-    require "a healthy third node" is_well web3
+    require "a working third node" is_only_unprotected web3
     end_service_watch "changing the nodes"
 }
 

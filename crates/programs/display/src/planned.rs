@@ -2,7 +2,7 @@
 //!
 //! A state counts as planned only if a command explains it and no fault does.
 
-use hearth_api::{GroupHealth, GroupView, Health, LinkState, NodeState, NodeView, RunState, Status};
+use hearth_api::{GroupHealth, GroupView, LinkState, NodeState, NodeView, RunState, Status};
 
 /// Returns true if the group, its node or the whole cluster is in maintenance.
 pub fn is_in_maintenance(status: &Status, group: &GroupView) -> bool {
@@ -44,7 +44,7 @@ pub fn is_planned_degradation(status: &Status) -> bool {
         || !status.failures.is_empty()
         || status.nodes.iter().any(|node| is_node_faulty(status, node))
         || status.groups.iter().any(|group| group.is_down() && !is_planned_downtime(status, group));
-    status.health != Health::Ok && has_command && !has_fault
+    !status.is_free_of_faults() && has_command && !has_fault
 }
 
 fn is_node_faulty(status: &Status, node: &NodeView) -> bool {

@@ -25,6 +25,10 @@ pub struct Status {
     pub summary: String,
     /// The health of the cluster.
     pub health: Health,
+    /// True if the health is `degraded` only because a group would wait for an operator after a node failure, and ha.cf does
+    /// not set `unfenced_takeover`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_only_unprotected: bool,
     /// Whether the groups would survive the loss of a node, and the remaining risk (R-PAIR-4).
     pub protection: String,
     /// The name of the reporting node.
@@ -410,6 +414,19 @@ pub struct WaitingAddressView {
 }
 
 impl Status {
+    /// Lowers the health to `degraded` because of a fault, unless it is worse already.
+    pub fn degrade(&mut self) {
+        self.is_only_unprotected = false;
+        if self.health == Health::Ok {
+            self.health = Health::Degraded;
+        }
+    }
+
+    /// Returns true if nothing is wrong at the moment, even if the configuration leaves a group without automatic failover.
+    pub fn is_free_of_faults(&self) -> bool {
+        self.health == Health::Ok || self.is_only_unprotected
+    }
+
     /// Returns the resources of a group in start order.
     pub fn group_members<'a>(&'a self, group: &'a GroupView) -> impl Iterator<Item = &'a ResourceView> {
         self.resources.iter().filter(|resource| resource.group == group.id)

@@ -26,11 +26,11 @@ pub fn add_to_status(status: &mut Status, directors: Vec<BalanceView>) {
     let Some((is_down, text)) = faults.into_iter().next() else { return };
 
     let health = if is_down { Health::Failed } else { Health::Degraded };
-    let is_worse = status.health == Health::Ok || (is_down && status.health == Health::Degraded);
+    let is_worse = status.is_free_of_faults() || (is_down && status.health == Health::Degraded);
     if is_worse {
         // If clients are still being served, keep the existing summary first and append the fault.
         status.summary = if is_down { text } else { format!("{} {text}", status.summary) };
-        status.health = health;
+        (status.health, status.is_only_unprotected) = (health, false);
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::forecast::Forecast;
 use super::guarantees::format_duration;
-use hearth_config::{Config, Diagnostic, FenceKind, FileKind, Level};
+use hearth_config::{Config, Diagnostic, FenceDevice, FenceKind, FileKind, Level};
 use hearth_types::GroupSpec;
 use std::time::Duration;
 
@@ -30,11 +30,12 @@ pub(super) fn describe_differences(config: &Config) -> Vec<Diagnostic> {
     describe_fencing_differences(config).into_iter().chain(data_wait).map(to_diagnostic).collect()
 }
 
-/// Describes the wait in a cluster that holds data, and has neither proof that a node is off nor a written
+/// Describes the wait in a cluster that holds data, and has no fence device, tiebreaker disk or written
 /// `unfenced_takeover`. Returns `None` for any other cluster.
 pub(crate) fn describe_data_wait(config: &Config) -> Option<String> {
-    let holds_data = config.resources.groups.iter().any(GroupSpec::holds_data);
-    let groups = holds_data.then(|| Forecast::new(config).unprotected_groups())??;
+    let (cluster, holds_data) = (&config.cluster, config.resources.groups.iter().any(GroupSpec::holds_data));
+    let is_unfenced = cluster.tiebreaker_disk.is_none() && cluster.fencing.devices.iter().all(FenceDevice::is_null);
+    let groups = (holds_data && is_unfenced).then(|| Forecast::new(config).unprotected_groups())??;
     Some(format!(
         "to protect data, {groups} will not fail over from a silent node until that node returns or you run \
          `hearth node confirm-off`"

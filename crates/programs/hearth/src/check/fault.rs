@@ -10,6 +10,9 @@ use hearth_types::with_clock_drift;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+const NO_PROOF_TEXT: &str = "no failover: nothing proves that the resources have stopped; restart that node, or run \
+    `hearth node confirm-off` once it is off";
+
 /// The effect of a fault on some or all groups.
 pub(crate) struct FaultOutcome {
     /// The fault that has occurred.
@@ -80,8 +83,8 @@ fn separate_pinned_groups(config: &Config, forecast: &Forecast<'_>, outcomes: Ve
     results
 }
 
-/// Returns one outcome if the fault affects all groups alike, and otherwise one for the groups that move and one for
-/// the others.
+/// Returns one outcome if the fault affects all groups alike. Otherwise, returns one for the groups that move, followed by
+/// one for each kind of wait.
 fn outcomes_for_fault(
     config: &Config,
     forecast: &Forecast<'_>,
@@ -90,27 +93,26 @@ fn outcomes_for_fault(
 ) -> Vec<FaultOutcome> {
     let is_node_loss = fault.may_be_frozen() || fault.may_be_powered_off();
     let waiting = if is_node_loss { forecast.waiting_groups(fault.may_be_frozen()) } else { BTreeMap::new() };
-    let Some(risk) = waiting.values().next() else {
-        return vec![FaultOutcome { fault, text: interruption, is_automatic: true, groups: Vec::new() }];
-    };
+    let unproven: BTreeSet<_> =
+        forecast.risks().filter(|(_, risk)| **risk == Risk::NoProof).map(|(group, _)| &group.id).collect();
 
-    let names = |is_waiting: bool| -> Vec<String> {
-        let groups = config.resources.groups.iter().enumerate();
-        groups
-            .filter(|(index, _)| waiting.contains_key(index) == is_waiting)
-            .map(|(_, group)| group.id.to_string())
-            .collect()
+    let mut groups_by_wait: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for (index, group) in config.resources.groups.iter().enumerate() {
+        let wait = match unproven.contains(&group.id) && (is_node_loss || fault == Fault::LoneStart) {
+            true => Some(Some((NO_PROOF_TEXT.to_owned(), false))),
+            false => waiting.get(&index).map(|risk| describe_wait(&config.cluster, risk)),
+        };
+        groups_by_wait.entry(wait).or_default().push(group.id.to_string());
+    }
+    if groups_by_wait.len() < 2 {
+        groups_by_wait = [(groups_by_wait.into_keys().next().flatten(), Vec::new())].into();
+    }
+
+    let to_outcome = |(wait, groups): (Option<_>, _)| {
+        let (text, is_automatic) = wait.unwrap_or_else(|| Some((interruption.clone(), true)))?;
+        Some(FaultOutcome { fault, text, is_automatic, groups })
     };
-    let moving = Some(names(false)).filter(|groups| !groups.is_empty());
-    let groups = if moving.is_some() { names(true) } else { Vec::new() };
-    let moving = moving.map(|groups| FaultOutcome { fault, text: interruption, is_automatic: true, groups });
-    let staying = describe_wait(&config.cluster, risk).map(|(text, is_automatic)| FaultOutcome {
-        fault,
-        text,
-        is_automatic,
-        groups,
-    });
-    moving.into_iter().chain(staying).collect()
+    groups_by_wait.into_iter().filter_map(to_outcome).collect()
 }
 
 /// Returns what the groups with this risk wait for, and whether that happens without an operator. Returns `None` for fencing,
@@ -128,10 +130,7 @@ fn describe_wait(cluster: &ClusterConfig, risk: &Risk) -> Option<(String, bool)>
         (Risk::HostAnswers, _) => {
             "no failover while that node still answers on the network; start hearthd there, or power it off"
         }
-        _ => {
-            "no failover: nothing proves that the resources have stopped; restart that node, or run \
-            `hearth node confirm-off` once it is off"
-        }
+        _ => NO_PROOF_TEXT,
     };
     Some((text.to_owned(), false))
 }

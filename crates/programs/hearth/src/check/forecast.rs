@@ -107,8 +107,7 @@ impl<'a> Forecast<'a> {
 
     /// Returns the names of the groups that would wait for an operator after a node failure, unless ha.cf asks for that.
     pub(crate) fn unprotected_groups(&self) -> Option<String> {
-        let is_unchosen = |risk: &Risk| *risk == Risk::NoProof && self.config.cluster.unfenced_takeover.is_none();
-        let waiting = self.risks().filter(|(_, risk)| is_unchosen(risk));
+        let waiting = self.risks().filter(|(_, risk)| risk.is_unchosen_wait(&self.config.cluster));
         let labels: BTreeSet<&str> = waiting.map(|(group, _)| self.config.group_label(&group.id)).collect();
         (!labels.is_empty()).then(|| Vec::from_iter(labels).join(", "))
     }

@@ -8,7 +8,7 @@ use crate::remote::SshHost;
 use crate::status::fetch_status;
 use anyhow::{Context, bail};
 use clap::Args;
-use hearth_api::{GroupView, Health, LinkState, Status};
+use hearth_api::{GroupView, LinkState, Status};
 use hearth_display::{sanitize, shell_quote};
 use hearth_runtime::{NetworkSnapshot, TrafficBlock, looks_like_virtual_ip};
 use std::collections::BTreeSet;
@@ -37,7 +37,7 @@ pub(crate) fn disconnect_interface(socket: &Path, options: &WithdrawOptions) -> 
     }
 
     let status = fetch_status(socket, RESPONSE_TIMEOUT)?;
-    if status.health != Health::Ok {
+    if !status.is_free_of_faults() {
         return Err(refusal(format!("the cluster is not healthy: {}", status.summary)));
     }
     let network =
@@ -191,7 +191,7 @@ impl Drill<'_> {
 
     pub(super) fn wait_until_healthy(&self) -> anyhow::Result<()> {
         let started = Instant::now();
-        while !fetch_status(self.socket, RESPONSE_TIMEOUT).is_ok_and(|status| status.health == Health::Ok) {
+        while !fetch_status(self.socket, RESPONSE_TIMEOUT).is_ok_and(|status| status.is_free_of_faults()) {
             if started.elapsed() > SETTLE_TIMEOUT {
                 bail!("the cluster is still not healthy after {} s", SETTLE_TIMEOUT.as_secs());
             }

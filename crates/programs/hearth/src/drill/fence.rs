@@ -6,7 +6,7 @@ use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::{CliError, Exit};
 use crate::status::fetch_status;
 use anyhow::{Context, anyhow, bail};
-use hearth_api::{FenceAttemptView, Health, NodeView, Request, Status};
+use hearth_api::{FenceAttemptView, NodeView, Request, Status};
 use hearth_display::sanitize;
 use std::time::{Duration, Instant};
 
@@ -75,7 +75,7 @@ impl Drill<'_> {
             }
 
             let before = self.status()?;
-            if before.health != Health::Ok {
+            if !before.is_free_of_faults() {
                 bail!("skipped: {}", before.summary);
             }
             IdleNode::find(&before, name).context("skipped")?;

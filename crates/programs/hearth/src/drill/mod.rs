@@ -17,7 +17,7 @@ use cable::CableDrill;
 use clap::Args;
 use client::ProbeClient;
 use fence::IdleNode;
-use hearth_api::{GroupSelector, GroupView, Health, Reply, Request, Status};
+use hearth_api::{GroupSelector, GroupView, Reply, Request, Status};
 use hearth_display::clock::format_duration_ms;
 use hearth_display::{OutputStyle, Page, Tone, sanitize};
 use interrupt::InterruptFlag;
@@ -105,7 +105,7 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
         Some(group) if !options.dry_run => group,
         group => return readiness::run(socket, &status, group.transpose()?, options.json, style),
     };
-    if status.health != Health::Ok {
+    if !status.is_free_of_faults() {
         let text = format!("cannot start a drill while the cluster is not healthy: {}", status.summary);
         return Err(CliError::new(Exit::Error, text)
             .help("fix the problem that `hearth status` reports, then repeat the drill"));
@@ -293,7 +293,7 @@ impl Drill<'_> {
                 // Remote clients are interrupted if the restart takes longer than the lease. The local client cannot
                 // see that, because the address still answers its own node.
                 downtime = downtime.or(status.is_ok().then(|| started.elapsed()));
-                if status.is_ok_and(|status| status.health == Health::Ok) {
+                if status.is_ok_and(|status| status.is_free_of_faults()) {
                     return Ok(());
                 }
                 if started.elapsed() > SETTLE_TIMEOUT {

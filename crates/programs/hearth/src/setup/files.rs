@@ -7,7 +7,6 @@ use crate::check::forecast::Forecast;
 use crate::error::{CliError, Exit};
 use crate::hearthd_check::parse_config;
 use hearth_config::FileKind;
-use hearth_types::GroupSpec;
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
@@ -107,17 +106,11 @@ pub(super) fn generate_files(
 fn describe_missing_failover(ha_cf: &str, haresources: &str) -> Option<String> {
     let files = [(FileKind::HaCf, ha_cf), (FileKind::Haresources, haresources)];
     let config = parse_config(|kind| Some(files.iter().find(|file| file.0 == kind)?.1.to_owned()))?;
-    let group = Forecast::new(&config).unprotected_groups()?;
-    let stateless = match config.resources.groups.iter().any(GroupSpec::holds_data) {
-        true => "",
-        false => "\n  * `stateless SERVICE`, if the service writes to nothing shared",
-    };
+    let forecast = Forecast::new(&config);
     Some(format!(
-        "{group} will NOT fail over from a silent node until you run `hearth node confirm-off`, because it may still be \
-         running there. The health will be `degraded` until you add one of these to ha.cf, and run `hearth apply`:\n  \
-         * a fence device or a hardware watchdog; see hearth-fencing(7){stateless}\n  \
-         * `unfenced_takeover yes`, to fail over at the risk of two nodes writing the same data\n  \
-         * `unfenced_takeover no`, to keep waiting"
+        "{} will NOT fail over by itself, and the health will be `degraded` until you edit ha.cf and run `hearth apply`.\n  {}",
+        forecast.unprotected_groups()?,
+        forecast.protection_summary()
     ))
 }
 

@@ -140,10 +140,11 @@ const DRILL_FAILED_MESSAGE: &str = "The cluster is set up, but the drill has fai
 /// The message that the script appends to the status after a timeout.
 const NOT_HEALTHY_MESSAGE: &str = "The cluster is not healthy after a minute. The first line of the status shows why.";
 
-/// Returns a script that waits for at most a minute until the cluster is healthy, and then prints the status.
+/// Returns a script that waits for at most a minute until the cluster has no fault, and then prints the status.
 fn wait_until_healthy_script() -> String {
     format!(
-        "n=0; until hearth status --exit-code >/dev/null 2>&1 || [ $n = 60 ]; do n=$((n + 1)); sleep 1; done\n\
+        "n=0; until hearth status --exit-code >/dev/null 2>&1 || [ $n = 60 ] ||\n\
+         hearth status --json 2>/dev/null | grep -q '\"is_only_unprotected\": true'; do n=$((n + 1)); sleep 1; done\n\
          hearth status || exit\n[ $n != 60 ] || printf '\\n{NOT_HEALTHY_MESSAGE}\\n'\n"
     )
 }

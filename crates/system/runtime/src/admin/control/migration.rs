@@ -1,7 +1,7 @@
 //! Warns of a `hearth migrate` that was interrupted. Until it has finished, a node that boots waits for all others, or
 //! does not start hearthd at all.
 
-use hearth_api::{Health, Status};
+use hearth_api::Status;
 use std::path::Path;
 
 /// The file in the run directory that exists while a migration or its undo is unfinished.
@@ -14,7 +14,5 @@ pub(super) fn add_warning(run_dir: &Path, status: &mut Status) {
     }
     status.summary += " A migration is unfinished, so the service may not return after a reboot. Repeat the last \
                        `hearth migrate` command.";
-    if status.health == Health::Ok {
-        status.health = Health::Degraded;
-    }
+    status.degrade();
 }

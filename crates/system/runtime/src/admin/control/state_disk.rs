@@ -1,6 +1,6 @@
 //! Warns of a full state disk or run directory. The daemon has reserved its own space, but services may need some to start.
 
-use hearth_api::{Health, Status};
+use hearth_api::Status;
 use nix::sys::statvfs::statvfs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -63,8 +63,6 @@ impl StateDisk {
             status.local,
             directories[index].display()
         );
-        if status.health == Health::Ok {
-            status.health = Health::Degraded;
-        }
+        status.degrade();
     }
 }

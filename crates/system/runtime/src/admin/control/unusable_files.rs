@@ -2,7 +2,7 @@
 
 use super::ControlClients;
 use crate::config::fallback::UnusableFiles;
-use hearth_api::{AttributeScope, Health, Request, Status};
+use hearth_api::{AttributeScope, Request, Status};
 use std::sync::PoisonError;
 
 /// The node attribute that holds the warning. Its name and its values are stored in the cluster state.
@@ -59,8 +59,6 @@ pub(super) fn add_warnings(status: &mut Status) {
             continue;
         }
         status.summary = format!("{} {text}", status.summary);
-        if status.health == Health::Ok {
-            status.health = Health::Degraded;
-        }
+        status.degrade();
     }
 }

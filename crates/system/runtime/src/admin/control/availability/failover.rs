@@ -1,7 +1,7 @@
 //! Builds the sentence about the latest failover for the summary of the status.
 
 use super::{Availability, DAY_MS, Outage, UNOBSERVED_CAUSE};
-use hearth_api::{FailoverView, GroupView, Health, RunState, Status};
+use hearth_api::{FailoverView, GroupView, RunState, Status};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
@@ -105,7 +105,7 @@ impl Availability {
         let cause = latest
             .cause
             .split_once(" (")
-            .filter(|(_, reason)| status.health == Health::Ok || is_quoted(reason))
+            .filter(|(_, reason)| status.is_free_of_faults() || is_quoted(reason))
             .map_or(latest.cause, |(cause, _)| cause);
         let conjunction = if cause.starts_with("planned move") { "after a" } else { "because" };
         Some(format!("{subject} from {from}{to} {when} {conjunction} {cause}."))
