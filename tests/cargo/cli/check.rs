@@ -326,6 +326,31 @@ fn a_takeover_that_will_not_happen_is_not_promised() {
     assert!(with_watchdog.len() == 1 && with_watchdog[0].contains("about 23.7 s"), "{with_watchdog:?}");
 }
 
+/// Harm: the check promises that a disk will fail over because the pair has a watchdog, or hides that an address still will.
+#[test]
+fn data_without_proof_is_shown_as_waiting() {
+    let check = |more: &str| {
+        let dir = config_dir(&format!("{HA_CF}{more}"));
+        let groups = "h1 127.0.0.50/8/lo\nh2 127.0.0.51/8/lo Filesystem::/dev/sdb1::/srv::ext4\n";
+        write_file(&dir, "haresources", groups);
+        String::from_utf8_lossy(&run_check(dir.path()).stdout).into_owned()
+    };
+
+    for more in ["", "watchdog /dev/watchdog 10s\n"] {
+        let text = check(more);
+        assert!(text.contains("[wait-for-proof]"), "{text}");
+        for fault in ["owner powered off or cut off", "start without the peer"] {
+            let lines: Vec<&str> = text.lines().filter(|line| line.contains(fault)).collect();
+            let [address, disk] = lines[..] else { panic!("{text}") };
+            assert!(!address.contains("no failover") && address.ends_with("(127.0.0.50/8/lo)"), "{text}");
+            assert!(disk.contains("confirm-off") && disk.ends_with("(127.0.0.51/8/lo)"), "{text}");
+        }
+    }
+
+    let text = check("unfenced_takeover yes\n");
+    assert!(!text.contains("[wait-for-proof]") && !text.contains("nothing proves"), "{text}");
+}
+
 /// Harm: after an upgrade, a built-in resource replaces a site's script, or the daemon rejects the configuration.
 #[test]
 fn site_script_overrides_a_built_in_resource_of_the_same_name() {

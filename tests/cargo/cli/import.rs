@@ -195,6 +195,12 @@ fn each_change_in_behaviour_has_a_name() {
 }
 
 #[test]
+fn fencing_without_a_device_is_one_change() {
+    let (_, output, _) = import_pacemaker(COROSYNC_CONF, "primitive shop Dummy\nproperty stonith-enabled=true\n");
+    assert!(output.contains("Verdict: changed behaviour (no-fence-device, wait-for-all)"), "{output}");
+}
+
+#[test]
 fn the_turns_of_a_fenced_pair_are_named_but_are_no_change() {
     let cib = "primitive shop Dummy\nprimitive pdu stonith:fence_apc params pcmk_host_list=\"db1 db2\"\n";
     let (_, output, _) = import_pacemaker(COROSYNC_CONF, cib);

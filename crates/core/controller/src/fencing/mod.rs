@@ -259,7 +259,7 @@ impl Fencing {
             devices: cluster.fence_devices().iter().enumerate().map(device).collect(),
             may_fence: cluster.has_majority_leases() || self.fencing_right == FencingRight::Held,
             in_progress,
-            history: self.history.iter().rev().map(|attempt| attempt.status_view(now)).collect(),
+            history: self.history.iter().rev().map(|attempt| attempt.status_view(cluster, now)).collect(),
         })
     }
 

@@ -49,14 +49,16 @@ impl FenceAttempt {
         Some(self.finished_at).filter(|_| self.confirmed_off)
     }
 
-    /// Returns the attempt as the status shows it.
-    pub(crate) fn status_view(&self, now: Timestamp) -> FenceAttemptView {
+    /// Returns the attempt as the status shows it. The device `null` never counts as having fenced a node.
+    pub(crate) fn status_view(&self, cluster: &Cluster, now: Timestamp) -> FenceAttemptView {
+        let is_null =
+            cluster.fence_devices().iter().any(|device| device.name == self.command.device && device.is_null());
         FenceAttemptView {
             node: self.node.to_string(),
             device: self.command.device.clone(),
             task: self.command.task.to_string(),
             level: self.command.level.clone(),
-            fenced: self.confirmed_off,
+            fenced: self.confirmed_off && !is_null,
             done: self.result.is_ok(),
             response: self.result.clone().unwrap_or_else(|error| error),
             ago_ms: now.since(self.finished_at).as_millis() as u64,

@@ -182,6 +182,7 @@ fn anycast_finding(status: &Status, ip: IpAddr) -> AddressFinding {
 /// Appends the findings to a headline, and lowers its health to theirs.
 pub(super) fn add_findings(mut headline: Headline, findings: Vec<AddressFinding>) -> Headline {
     for AddressFinding { health, text } in findings {
+        headline.is_only_unprotected &= health == Health::Ok;
         if health == Health::Failed || headline.health == Health::Ok {
             headline.health = health;
         }

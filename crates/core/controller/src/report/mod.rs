@@ -140,9 +140,9 @@ impl ReportContext<'_> {
         };
 
         let findings = addressing::review_addresses(self.cluster, &mut status);
-        let Headline { health, service_sentence, details, .. } =
+        let Headline { health, service_sentence, details, is_only_unprotected, .. } =
             addressing::add_findings(self.build_headline(now, &status, &plan, &forecast.unwrap_or_default()), findings);
-        status.health = health;
+        (status.health, status.is_only_unprotected) = (health, is_only_unprotected);
         status.summary = details.iter().fold(service_sentence.clone(), |text, sentence| format!("{text} {sentence}"));
         let member = state.and_then(|state| state.nodes.get(self.cluster.local()));
         let incidents = status.groups.iter().filter_map(|group| Some((group.id.clone(), self.incident_of(group)?)));

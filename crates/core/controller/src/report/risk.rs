@@ -42,11 +42,13 @@ impl ReportContext<'_> {
             .or_else(|| self.describe_failing_check(status))
             .or_else(|| describe_first_risk(self.cluster.cluster_state()?, status, forecast))
             .or_else(|| describe_dead_links(status))
-            .or_else(|| describe_past_failures(&status.failures))
-            .or_else(|| self.describe_unchosen_wait(status, forecast));
+            .or_else(|| describe_past_failures(&status.failures));
+        let wait = self.describe_unchosen_wait(status, forecast);
+        let is_only_unprotected = problem.is_none() && self.partly_running_group(status).is_none();
 
-        match problem {
-            Some(problem) => Headline::new(Health::Degraded, format!("{running}.")).with_detail(problem),
+        match problem.or(wait) {
+            Some(problem) => Headline { is_only_unprotected, ..Headline::new(Health::Degraded, format!("{running}.")) }
+                .with_detail(problem),
             None if self.partly_running_group(status).is_some() => {
                 Headline::new(Health::Degraded, format!("{running}."))
             }

@@ -24,11 +24,13 @@ pub(super) struct Headline {
     pub details: Vec<String>,
     /// True if the text includes [`crate::epoch::EpochState::wait_reason`].
     pub explains_wait: bool,
+    /// The value of [`Status::is_only_unprotected`].
+    pub is_only_unprotected: bool,
 }
 
 impl Headline {
     pub(super) fn new(health: Health, service_sentence: String) -> Headline {
-        Headline { health, service_sentence, details: Vec::new(), explains_wait: false }
+        Headline { health, service_sentence, details: Vec::new(), explains_wait: false, is_only_unprotected: false }
     }
 
     /// Creates the headline of a node that is waiting for a condition, and can start nothing until then.
@@ -120,7 +122,7 @@ impl ReportContext<'_> {
             if headline.health == Health::Ok {
                 headline.health = Health::Degraded;
             }
-            headline = headline.with_detail(notice);
+            headline = Headline { is_only_unprotected: false, ..headline.with_detail(notice) };
         }
         headline
     }

@@ -139,6 +139,10 @@ mod tests {
             let mut status = Status { health: "ok".into(), summary: "All is well.".into(), ..Status::default() };
             add_to_status(&mut status, director(states));
             assert_eq!((status.health.as_str(), status.summary.as_str()), (health, summary));
+            // A missing fence device hides no fault.
+            let mut status = Status { health: "degraded".into(), is_only_unprotected: true, ..Status::default() };
+            add_to_status(&mut status, director(states));
+            assert_eq!((status.is_free_of_faults(), status.summary.is_empty()), (health == "ok", health == "ok"));
             // The summary of a more severe problem is not replaced.
             let mut status = Status { health: "failed".into(), summary: "worse".into(), ..Status::default() };
             add_to_status(&mut status, director(states));

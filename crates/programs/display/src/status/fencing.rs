@@ -54,6 +54,7 @@ pub(super) fn write_section(page: &mut Page, status: &Status, filter: StatusFilt
             true if !operation.fenced && operation.level.len() > 1 => {
                 (Tone::Warn, "one of several power supplies switched off")
             }
+            true if !operation.fenced => (Tone::Warn, "not known to be off"),
             true => (Tone::Good, "fenced"),
             false if is_power_on => (Tone::Bad, "NOT SWITCHED ON AGAIN"),
             false => (Tone::Bad, "NOT FENCED"),

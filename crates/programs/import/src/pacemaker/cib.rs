@@ -21,6 +21,7 @@ const COROSYNC_CLIENTS: [&str; 10] = [
 ];
 /// The parameters with which a resource needs the lock manager, which may be running outside the CIB.
 const LOCKING_PARAMETERS: [(&str, &str); 2] = [("fstype", "gfs2"), ("vg_access_mode", "lvmlockd")];
+const FENCING_ENABLED_NAMES: [&str; 2] = ["stonith-enabled", "fencing-enabled"];
 
 /// The configuration in crm syntax, with the parts that the translation has removed.
 pub(super) struct CibTranslation<'a> {
@@ -68,7 +69,7 @@ impl<'a> CibTranslation<'a> {
     }
 
     pub(super) fn is_fencing_enabled(&self) -> bool {
-        let value = self.property(&["stonith-enabled", "fencing-enabled"]);
+        let value = self.property(&FENCING_ENABLED_NAMES);
         value.and_then(hearth_model::parse_boolean).unwrap_or(true)
     }
 
@@ -170,6 +171,10 @@ impl<'a> CibTranslation<'a> {
             ImportVerdict::Impossible
         } else if diagnostic.level == Level::Warning && diagnostic.code == "no-effect" {
             let name = self.option_name(&span);
+            if FENCING_ENABLED_NAMES.contains(&name) {
+                // The change `no-fence-device` covers this, also where the property has its default value.
+                return;
+            }
             let row = hearth_crm::option_rows().find(|row| row.names.contains(&name));
             ImportVerdict::Changed(row.map_or("ignored-option", |row| row.names[0]))
         } else {

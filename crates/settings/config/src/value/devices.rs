@@ -216,7 +216,7 @@ pub struct FenceDevice {
 impl FenceDevice {
     /// Returns true for the plugin `null`, which reports success without switching anything off.
     pub fn is_null(&self) -> bool {
-        self.kind == FenceKind::Plugin && self.program.ends_with("/null")
+        self.kind == FenceKind::Plugin && matches!(self.program.rsplit('/').next(), Some("null" | "null.so"))
     }
 
     /// Returns true if the node `user` can use this device.
