@@ -333,7 +333,9 @@ fn data_without_proof_is_shown_as_waiting() {
         let dir = config_dir(&format!("{HA_CF}{more}"));
         let groups = "h1 127.0.0.50/8/lo\nh2 127.0.0.51/8/lo Filesystem::/dev/sdb1::/srv::ext4\n";
         write_file(&dir, "haresources", groups);
-        String::from_utf8_lossy(&run_check(dir.path()).stdout).into_owned()
+        let output = run_check(dir.path());
+        assert_eq!(output.status.code(), Some(i32::from(!more.contains("unfenced_takeover"))), "{more}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
     };
 
     for more in ["", "watchdog /dev/watchdog 10s\n"] {

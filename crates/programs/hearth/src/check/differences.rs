@@ -14,11 +14,11 @@ pub(crate) const UNFENCED_TAKEOVER: &str = "unfenced-takeover";
 
 /// Returns the notes of `hearth check`.
 pub(super) fn describe_differences(config: &Config) -> Vec<Diagnostic> {
-    let help =
-        "configure a fence device; or write `unfenced_takeover yes`, and risk the data if the node is only cut off";
+    let help = "configure a fence device, or choose in ha.cf: `unfenced_takeover no` accepts the wait, and `unfenced_takeover yes` risks \
+        the data. Until then, this check exits with 1 and the health is `degraded`";
     let data_wait = describe_data_wait(config).map(|title| (WAIT_FOR_PROOF, title, help));
     let to_diagnostic = |(code, title, help): (&'static str, String, &str)| Diagnostic {
-        level: Level::Note,
+        level: if code == WAIT_FOR_PROOF { Level::Warning } else { Level::Note },
         code,
         file: FileKind::HaCf,
         span: None,

@@ -78,15 +78,18 @@ pub(crate) fn run(options: &CheckOptions, style: &OutputStyle) -> Result<Exit, C
         ));
     }
 
+    // The daemon starts such a cluster, but a deployment should not pass before the operator has chosen.
+    let is_unchosen = parsed.diagnostics.iter().any(|diagnostic| diagnostic.code == differences::WAIT_FOR_PROOF);
+    let exit = if is_unchosen { Exit::Negative } else { Exit::Success };
     if options.json {
         write_stdout(&diagnostics_text)?;
-        return Ok(Exit::Success);
+        return Ok(exit);
     }
 
     let text = describe_config(directory, config, (&parsed.diagnostics, &directors), style);
     let separator = if diagnostics_text.is_empty() { "" } else { "\n" };
     write_stdout(&format!("{diagnostics_text}{separator}{text}"))?;
-    Ok(Exit::Success)
+    Ok(exit)
 }
 
 fn count_diagnostics(diagnostics: &[Diagnostic], level: Level) -> usize {

@@ -74,7 +74,7 @@ fn trial_script(copies: &str, ha_cf: &str) -> String {
     format!(
         "trial=$(mktemp -d)\ntrap 'rm -rf \"$trial\"' EXIT\ncd \"$trial\"\n\
          for file in {CONFIG_DIR}/*; do [ ! -e \"$file\" ] || ln -s \"$file\" .; done\nrm -f {}\n\
-         {copies}printf %b '{}' >ha.cf\nhearth check -d \"$trial\" >&2\n",
+         {copies}printf %b '{}' >ha.cf\nhearth check -d \"$trial\" >&2 || [ $? = 1 ]\n",
         SHARED_CONFIG_FILES.join(" "),
         escape_for_printf(ha_cf.as_bytes())
     )
@@ -89,7 +89,7 @@ pub(crate) fn install_and_start(new_node: &SurveyedNode, ha_cf: Option<&str>) ->
     let name = sanitize(&new_node.name);
     let mut script = copy_files_script()?;
     script.extend(ha_cf.map(|text| format!("printf %b '{}' >ha.cf\n", escape_for_printf(text.as_bytes()))));
-    script.push_str("hearth check --json || { hearth check >&2; exit 1; }\n");
+    script.push_str("hearth check --json || [ $? = 1 ] || { hearth check >&2; exit 1; }\n");
     let nodes = std::slice::from_ref(new_node);
 
     let with_pending_note =

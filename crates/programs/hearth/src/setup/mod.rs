@@ -74,7 +74,7 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
     trial::check_on_nodes(&nodes, &mut files, &ip.to_string())?;
     confirm_setup(&nodes, &files, options)?;
 
-    let script = format!("{}hearth check >&2\n", write_files_script(&files, &generate_key()?));
+    let script = format!("{}hearth check >&2 || [ $? = 1 ]\n", write_files_script(&files, &generate_key()?));
     steps::write_on_all_nodes(&nodes, &script, &|node, script| node.host.run_script(script))?;
     write_stdout(&format!("files written and checked on {}\n", node_names(&nodes)))?;
 

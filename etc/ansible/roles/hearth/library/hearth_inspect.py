@@ -128,7 +128,7 @@ def inspect_daemon(module: Any, status: Dict[str, Any], config: str) -> Dict[str
         "cluster_nodes": [node["name"].lower() for node in status["nodes"]],
         "live_nodes": hearth.live_nodes(status),
         "group_count": sum(group["node"] == status["local"] for group in status["groups"]),
-        "installed_accepts": module.run_command(["hearth", "check", "--json", "--directory", config])[0] == 0,
+        "installed_accepts": module.run_command(["hearth", "check", "--json", "--directory", config])[0] in (0, 1),
         "readable_files": [path for path in paths if os.path.exists(path) and os.stat(path).st_mode & 0o077],
     }
 
