@@ -24,6 +24,7 @@ mod configure;
 mod conform;
 mod crowd;
 mod daemon;
+mod data;
 mod direct_cable;
 mod disk;
 mod disk_heartbeat;

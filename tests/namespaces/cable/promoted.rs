@@ -83,7 +83,8 @@ fn start_pair() -> Testbed {
 }
 
 fn start_cluster(hosts: &[&str]) -> Testbed {
-    let files = ConfigFiles { crm: Some(PROMOTABLE_CLONE_CRM.into()), ..ConfigFiles::default() };
+    let mut files = ConfigFiles { crm: Some(PROMOTABLE_CLONE_CRM.into()), ..ConfigFiles::default() };
+    files.ha_cf.push_str(if hosts.len() == 2 { "unfenced_takeover yes\n" } else { "unfenced_takeover no\n" });
     let testbed = Testbed::new(hosts, files, ECHO_PORT);
     start_all_with_agent(&testbed, "state", PROMOTABLE_AGENT_SCRIPT);
     wait_until_promoted(&testbed, "a");

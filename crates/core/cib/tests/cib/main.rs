@@ -6,6 +6,7 @@ mod table;
 
 mod attributes;
 mod changes;
+mod data;
 mod details;
 mod graph;
 mod leases;

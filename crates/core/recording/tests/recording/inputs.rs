@@ -330,6 +330,13 @@ fn stored_results_of_several_operations_keep_their_form() {
     assert_eq!(serde_json::to_string(&input).expect("JSON"), stored);
 }
 
+#[test]
+fn stored_rounds_of_third_machines_keep_their_form() {
+    let stored = include_str!("../stored/third-machines.json").trim_end();
+    let inputs: Vec<Input> = serde_json::from_str(stored).expect("known inputs");
+    assert_eq!(serde_json::to_string(&inputs).expect("JSON"), stored);
+}
+
 /// The checkpoint is that of a node which has received the stored inputs.
 #[test]
 fn stored_readiness_results_keep_their_form() {

@@ -38,6 +38,7 @@ impl ConnectivityFixture {
             majority_since: None,
             path_interfaces: BTreeSet::from([ETH0.to_owned()]),
             has_no_open_path: false,
+            third_machines: Default::default(),
             probes: Default::default(),
             scripts: Default::default(),
             awaited: Default::default(),
