@@ -22,8 +22,9 @@ const MAX_RESIDENT_MB: f64 = 16.0;
 /// The limit for the wake-ups per second that heartbeats cause at [`TEST_KEEPALIVE_MS`]: 20 for the local ones, and 20 to 40 for
 /// the peer's, whose two packets may arrive together or separately.
 const MAX_HEARTBEAT_WAKEUPS_PER_S: f64 = 63.0;
-/// The wake-ups per second for the recording, which do not depend on the keepalive.
-const OTHER_WAKEUPS_PER_S: f64 = 2.0;
+/// The wake-ups per second that do not depend on the keepalive: two for the recording, and three for the probe for third
+/// machines (its request, the response and the report).
+const OTHER_WAKEUPS_PER_S: f64 = 5.0;
 /// The heartbeats per second at [`TEST_KEEPALIVE_MS`]: 20 on each of two networks.
 const HEARTBEATS_PER_S: f64 = 40.0;
 /// The packets per second for neighbour discovery, which do not depend on the keepalive.

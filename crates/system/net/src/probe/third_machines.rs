@@ -188,16 +188,14 @@ impl Worker {
             self.refresh(cache)?;
         }
 
-        let mut targets = Vec::new();
-        if !is_steady {
-            // The peers come first, so that their MAC addresses are known when their other addresses respond.
-            let peers = self.settings.peer_addresses.iter().filter(|ip| !self.is_local(**ip));
-            let peers = peers.flat_map(|ip| self.sockets.keys().map(|index| (*index, *ip)));
-            let peers = peers.filter(|(index, ip)| self.is_on_link(*index, *ip));
-            targets.extend(peers.chain(self.routers.clone()).map(|(index, ip)| (index, ip, BROADCAST_MAC)));
-        }
+        // The peers come first, so that their MAC addresses are known when their other addresses respond.
+        let links = self.sockets.keys().filter(|index| !is_steady || !self.are_peers_known(**index));
+        let peers = links.flat_map(|index| self.settings.peer_addresses.iter().map(|ip| (*index, *ip)));
+        let peers = peers.filter(|&(index, ip)| !self.is_local(ip) && self.is_on_link(index, ip));
+        let routers = self.routers.iter().copied().filter(|_| !is_steady);
+        let mut targets = Vec::from_iter(peers.chain(routers).map(|(index, ip)| (index, ip, BROADCAST_MAC)));
         match self.responders.first().filter(|_| self.streak > 0) {
-            Some(&(index, ip, mac)) => targets.push((index, ip, mac)),
+            Some(responder) => targets.push(*responder),
             None => targets.extend(&self.neighbours),
         }
         targets.into_iter().map(|target| self.send_request(target)).fold(Ok(()), Result::and)
@@ -222,9 +220,8 @@ impl Worker {
     /// Reads the kernel's tables, chooses the candidates, and opens a socket on each of their interfaces.
     fn refresh(&mut self, cache: &InterfaceCache) -> io::Result<()> {
         self.snapshot = NetworkSnapshot::clone(&*cache.snapshot()?);
-        self.snapshot
-            .addresses
-            .retain(|local| local.flags & libc::IFA_F_TENTATIVE == 0 && !self.settings.virtual_ips.contains(&local.ip));
+        let addresses = &mut self.snapshot.addresses;
+        addresses.retain(|own| own.flags & libc::IFA_F_TENTATIVE == 0 && !self.settings.virtual_ips.contains(&own.ip));
         let has_arp =
             |index: &u32| self.snapshot.links.get(index).is_some_and(|link| link.has_neighbours() && link.is_ethernet);
         let mut routes = [tables::default_routes(libc::AF_INET)?, tables::default_routes(libc::AF_INET6)?].concat();
@@ -269,10 +266,9 @@ impl Worker {
     /// Finds the MAC addresses of the containers and virtual machines on the bridges below the probed interfaces.
     fn find_guests(&mut self) -> io::Result<()> {
         let (links, mut stack) = (&self.snapshot.links, BTreeSet::new());
-        self.sockets
-            .keys()
-            .filter_map(|index| links.get(index))
-            .for_each(|link| self.snapshot.collect_stack(link, &mut stack));
+        for link in self.sockets.keys().filter_map(|index| links.get(index)) {
+            self.snapshot.collect_stack(link, &mut stack);
+        }
         let ports =
             Vec::from_iter(stack.iter().filter_map(|index| links.get(index)).filter(|link| link.master.is_some()));
         let is_virtual = |port: &Link| matches!(port.kind.as_deref(), Some("tun" | "veth"));
@@ -297,6 +293,7 @@ impl Worker {
         Some(result)
     }
 
+    /// Learns from the queued frames, and chooses the responder. Once a round has its result, only a router is chosen.
     fn receive_frames(&mut self, cache: &InterfaceCache, is_round_open: bool) -> Option<RoundResult> {
         let (mut senders, mut frame) = (Vec::new(), [0; 128]);
         for (index, mut socket) in self.sockets.iter().map(|(index, socket)| (*index, socket)) {
@@ -324,11 +321,8 @@ impl Worker {
         self.responders.retain(|responder| *responder != best);
         self.responders.insert(0, best);
         self.responders.truncate(MAX_NEIGHBOURS / 2);
-        Some(if self.are_peers_known(best.0) || self.is_router(best) {
-            RoundResult::Answered
-        } else {
-            RoundResult::Ambiguous
-        })
+        let is_certain = self.are_peers_known(best.0) || self.is_router(best);
+        Some(if is_certain { RoundResult::Answered } else { RoundResult::Ambiguous })
     }
 
     /// Remembers the MAC address of a machine if it is a peer. Returns true if the address is new.

@@ -1,10 +1,12 @@
 //! Tests of the probe for third machines (R-MEM-11). The local node is host 1, and its peer is host 2.
 
 use crate::gate::scoped_ip;
-use crate::netns::{PeerHost, command_output, configure_interface, enter_namespace, run};
+use crate::netns::{PeerHost, command_output, configure_interface, enter_namespace, run, wait_until};
 use hearth_net::probe::third_machines::RoundResult::{self, Ambiguous, Answered, NoTarget, Unanswered};
 use hearth_net::probe::third_machines::{ThirdMachineProber, ThirdMachineSettings};
 use hearth_net::{Gate, InterfaceCache, tables};
+use socket2::{Domain, Socket, Type};
+use std::io::Read;
 use std::net::{IpAddr, UdpSocket};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -15,6 +17,13 @@ const INTERVAL: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// The number of rounds that include a new reading of the kernel's tables while no third machine answers.
 const ROUNDS_PER_REFRESH: usize = 25;
+/// An ARP reply of host 3 for 10.77.0.254: the Ethernet header, the ARP header, the sender and the target.
+const ROUTER_REPLY: [&[u8]; 4] = [
+    &[2, 0, 0, 0x77, 0, 1, 2, 0, 0, 0x77, 0, 3, 8, 6],
+    &[0, 1, 8, 0, 6, 4, 0, 2],
+    &[2, 0, 0, 0x77, 0, 3, 10, 77, 0, 254],
+    &[2, 0, 0, 0x77, 0, 1, 10, 77, 0, 1],
+];
 
 fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
@@ -67,6 +76,11 @@ fn contact(target: &str) {
 /// Adds an entry for `address` at the MAC address of `host` to the local neighbour table.
 fn add_neighbour(interface: &str, address: &str, host: u32) {
     run(&format!("ip neigh replace {address} dev {interface} lladdr 02:00:00:77:00:{host:02} nud stale"));
+}
+
+fn open_arp_socket() -> Socket {
+    let arp = i32::from((libc::ETH_P_ARP as u16).to_be());
+    Socket::new(Domain::PACKET, Type::RAW.nonblocking(), Some(arp.into())).unwrap()
 }
 
 struct Probe {
@@ -191,6 +205,55 @@ fn no_address_of_the_peer_is_a_third_machine() {
     probe.settles_on(NoTarget);
 }
 
+/// Harm: at its first start, a node takes the peer that routes for it for a third machine, and never corrects that.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_router_stops_counting_when_it_turns_out_to_be_the_peer() {
+    let switch = Switch::new();
+    let peer = switch.add_host(2);
+    on(&peer, "ip address add 10.77.0.254/24 dev eth0");
+    run("ip route add default via 10.77.0.254");
+    let probe = Probe::with(|settings| settings.peer_addresses.clear());
+    probe.settles_on(Answered);
+    probe.prober.configure(|settings| settings.peer_addresses = vec![ip("10.77.0.2")]);
+    probe.settles_on(Unanswered);
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_router_that_ignores_unicast_requests_answers_every_round() {
+    let switch = Switch::new();
+    let router = switch.add_host(3);
+    let socket = router.run(open_arp_socket);
+    run("ip route add default via 10.77.0.254");
+    let probe = Probe::start();
+
+    let (mut results, mut frame) = (Vec::new(), [0; 64]);
+    wait_until("five answered rounds in a row", || {
+        if let Ok(sender) = socket.peek_sender() {
+            assert!((&socket).read(&mut frame).unwrap() >= 42);
+            if frame[..6] == [0xff; 6] && frame[38..42] == [10, 77, 0, 254] {
+                socket.send_to(&ROUTER_REPLY.concat(), &sender).unwrap();
+            }
+        }
+        results.extend(probe.results.try_iter());
+        results.ends_with(&[Answered; 5])
+    });
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_response_counts_although_its_round_has_ended() {
+    let switch = Switch::new();
+    let router = switch.add_host(3);
+    let socket = router.run(open_arp_socket);
+    run("ip route add default via 10.77.0.254");
+    let probe = Probe::start();
+    probe.settles_on(Unanswered);
+    socket.send_to(&ROUTER_REPLY.concat(), &socket.peek_sender().unwrap()).unwrap();
+    wait_until("an answered round", || probe.next() == Answered);
+}
+
 /// Harm: the router seems to be the peer as soon as the peer is dead, so the survivor considers itself isolated.
 #[test]
 #[ignore = "needs root: ./run test"]
@@ -279,11 +342,8 @@ fn a_steady_round_sends_one_unicast_request() {
     let hosts = [2, 3, 4].map(|host| switch.add_host(host));
     run("ip route add default via 10.77.0.3");
     add_neighbour("eth0", "10.77.0.4", 4);
-    let listener = hosts[2].run(|| {
-        let arp = i32::from((libc::ETH_P_ARP as u16).to_be());
-        socket2::Socket::new(socket2::Domain::PACKET, socket2::Type::RAW.nonblocking(), Some(arp.into())).unwrap()
-    });
-    let count_requests = || std::iter::from_fn(|| std::io::Read::read(&mut &listener, &mut [0; 64]).ok()).count();
+    let listener = hosts[2].run(open_arp_socket);
+    let count_requests = || std::iter::from_fn(|| (&listener).read(&mut [0; 64]).ok()).count();
 
     let probe = Probe::start();
     // A round that a busy test machine has missed is followed by requests to all candidates, so one quiet series suffices.
@@ -305,7 +365,7 @@ fn a_shorter_interval_starts_at_once_and_a_larger_cluster_turns_the_prober_off()
     probe.settles_on(NoTarget);
 
     probe.prober.configure(|settings| settings.peer_count = 0);
-    crate::netns::wait_until("the socket is closed", || command_output("ss -H --packet").is_empty());
+    wait_until("the socket is closed", || command_output("ss -H --packet").is_empty());
     run("ip route add default via 10.77.0.3");
     probe.results.try_iter().for_each(drop);
     probe.prober.configure(|settings| (settings.peer_count, settings.interval) = (1, Duration::from_secs(3600)));
