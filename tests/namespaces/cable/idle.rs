@@ -27,8 +27,9 @@ const MAX_HEARTBEAT_WAKEUPS_PER_S: f64 = 63.0;
 const OTHER_WAKEUPS_PER_S: f64 = 5.0;
 /// The heartbeats per second at [`TEST_KEEPALIVE_MS`]: 20 on each of two networks.
 const HEARTBEATS_PER_S: f64 = 40.0;
-/// The packets per second for neighbour discovery, which do not depend on the keepalive.
-const OTHER_PACKETS_PER_S: f64 = 5.0;
+/// The packets per second that do not depend on the keepalive: five for neighbour discovery, and three for the probe for
+/// third machines (requests to a neighbour and to the peer, and the reply to the peer's request).
+const OTHER_PACKETS_PER_S: f64 = 8.0;
 
 /// The resources that the daemon processes of a host have used so far.
 struct ResourceUsage {
