@@ -33,6 +33,8 @@ pub enum AgentFault {
     LacksStatus,
     /// The script breaks once the service is running, so that a probe and a stop fail.
     BreaksAfterStart,
+    /// The script is broken, and its monitor reports that beside the running service. A stop fails.
+    ShellError,
     /// A start or planned stop succeeds 1.5 s after its timeout. An urgent stop is killed at the timeout.
     Overruns,
 }
@@ -139,7 +141,9 @@ impl Agents {
                 PlannedOutcome::Fails { keeps_running: true }
             }
             (Some(AgentFault::FailStart), OpAction::Start) => PlannedOutcome::Fails { keeps_running: false },
-            (Some(AgentFault::FailStop), OpAction::Stop) => PlannedOutcome::Fails { keeps_running: true },
+            (Some(AgentFault::FailStop | AgentFault::ShellError), OpAction::Stop) => {
+                PlannedOutcome::Fails { keeps_running: true }
+            }
             (Some(AgentFault::Missing), OpAction::Start | OpAction::Probe) => PlannedOutcome::Missing,
             (Some(AgentFault::HangStart), OpAction::Start) | (Some(AgentFault::HangStop), OpAction::Stop) => {
                 PlannedOutcome::Hangs

@@ -361,6 +361,9 @@ impl Simulator {
             let remark = forced.then(|| "its stop did nothing; KILL sent to it".to_owned());
             let remark =
                 remark.or_else(|| (op.planned == PlannedOutcome::CannotTell).then(|| "it has no status".to_owned()));
+            let is_broken = self.site.hosts[node].agents.faults.get(&op.spec.id) == Some(&AgentFault::ShellError);
+            let remark =
+                remark.or_else(|| (is_broken && op.action == OpAction::Monitor).then(|| "its status fails".to_owned()));
             let watched = self.start_driver_monitor(node, key, &op, &outcome).then(|| op.spec.id.clone());
             self.report_result(node, OpResult { id: op.id, outcome, duration, remark }, watched);
         }

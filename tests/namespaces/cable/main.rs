@@ -15,6 +15,7 @@ mod anycast;
 mod apply;
 mod arp_table;
 mod beside;
+mod broken_script;
 mod bug_check;
 mod cables;
 mod clients;

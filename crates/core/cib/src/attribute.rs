@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
-use hearth_types::{Incarnation, NodeName, Table};
+use hearth_types::{GroupId, Incarnation, NodeName, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::state::MemberState;
@@ -14,6 +14,8 @@ use crate::{Capability, ClusterState, Rejection, list};
 pub const MAX_ATTRIBUTE_BYTES: usize = 1024;
 /// The maximum number of attributes in the cluster state.
 pub const MAX_ATTRIBUTES: usize = 4096;
+/// The prefix of the attribute for a group with a script that can no longer report its status. Its value is the error.
+pub const BROKEN_SCRIPT_PREFIX: &str = "broken-script::";
 
 /// The owner and the lifetime of an attribute.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -105,6 +107,12 @@ impl ClusterState {
     pub fn attribute(&self, node: &NodeName, name: &str) -> Option<&str> {
         let get = |owner: AttributeOwner| self.attributes.get(&owner, name);
         get(AttributeOwner::Transient(node.clone())).or_else(|| get(AttributeOwner::Node(node.clone())))
+    }
+
+    /// Returns the owner of a group and the error, if a script of the group is broken there. Its stop would fail.
+    pub fn broken_script(&self, group: &GroupId) -> Option<(&NodeName, &str)> {
+        let node = &self.assignments.get(group).filter(|_| !self.attributes.is_empty())?.node;
+        Some((node, self.attribute(node, &alloc::format!("{BROKEN_SCRIPT_PREFIX}{group}"))?))
     }
 
     /// Returns the promotion score that the agent of an instance has set with `crm_master`. `None` means that the

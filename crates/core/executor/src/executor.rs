@@ -107,6 +107,9 @@ pub struct Executor {
     #[serde(default)]
     #[serde(rename = "open")]
     pub(crate) open_failures: BTreeMap<ResourceId, UnclearedFailure>,
+    /// The errors of the running resources whose last monitor found their script broken.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) script_errors: BTreeMap<ResourceId, String>,
     #[serde(rename = "last_op")]
     pub(crate) last_op_id: u64,
     /// The assignments that previous daemons on this node have released, and the epoch that they belong to. They are
@@ -166,6 +169,7 @@ impl Executor {
             started_resources: StartedResourceList::default(),
             inherited_failures: BTreeMap::new(),
             open_failures: BTreeMap::new(),
+            script_errors: BTreeMap::new(),
             last_op_id: 0,
             inherited_released_assignments: None,
             next_deadline: None,
@@ -367,6 +371,11 @@ impl Executor {
     /// reason.
     pub fn conflicting_addresses(&self) -> &BTreeMap<ResourceId, String> {
         &self.conflicting_addresses
+    }
+
+    /// Returns the running resources whose script can no longer report their status, each with the error.
+    pub fn script_errors(&self) -> &BTreeMap<ResourceId, String> {
+        &self.script_errors
     }
 
     /// Returns whether this node has a network interface for an address, or `None` if the address resource is unknown.

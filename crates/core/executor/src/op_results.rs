@@ -9,7 +9,9 @@ use hearth_types::{OnFail, OpAction, OpOutcome, OpResult, ResourceId, Timestamp}
 
 use crate::changes::is_same_definition;
 use crate::executor::emit_event;
-use crate::local::{CANCEL_RETRY_DELAY, DirtyReason, EARLY_ANNOUNCE_PERIOD, REPAIR_PERIOD, ResourcePhase, RunningOp};
+use crate::local::{
+    CANCEL_RETRY_DELAY, DirtyReason, EARLY_ANNOUNCE_PERIOD, REPAIR_PERIOD, ResourcePhase, RunningOp,
+};
 use crate::outbox::local_member;
 use crate::outcome::{failure_of, timeout_message};
 use crate::reporting::align_announcement;
@@ -27,6 +29,14 @@ impl Executor {
         self.mark_dirty(&id);
         let Some(op) = self.resources.get_mut(&id).and_then(|resource| resource.op.take()) else { return };
         self.notify_completed(&id, &op, &result, out);
+        match (op.action, &result.outcome, &result.remark) {
+            // The first error stays, because a process id in it must not cause a write at every monitor.
+            (OpAction::Monitor, OpOutcome::Ok, Some(error)) => {
+                _ = self.script_errors.entry(id.clone()).or_insert(error.clone())
+            }
+            (_, OpOutcome::Cancelled, _) => {}
+            _ => _ = self.script_errors.remove(&id),
+        }
 
         match op.action {
             OpAction::Probe if result.outcome == OpOutcome::Ok && self.may_have_probed_removed_resource(&id) => {
@@ -38,13 +48,14 @@ impl Executor {
                 }
                 let is_first = self.resources.get(&id).is_some_and(|resource| resource.state == ResourcePhase::Unknown);
                 let was_adoptable = self.adoptable_resources.contains_key(&id);
+                let lacks_status = result.outcome == OpOutcome::NotRunning && result.remark.is_some();
                 self.on_probe_finished(now, &id, &op, result.outcome, out);
                 if was_adoptable {
                     self.end_replacements(&op.spec);
                 }
                 if is_first {
                     self.begin_replacements(&id);
-                    self.presume_members_running(&id, result.remark.is_some());
+                    self.presume_members_running(&id, lacks_status);
                 }
             }
             OpAction::Start => {

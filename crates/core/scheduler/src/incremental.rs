@@ -96,7 +96,11 @@ impl IncrementalPlanner {
         {
             return None;
         }
-        if state.attributes != previous.attributes && crate::provider::have_provider_reports_changed(state, previous) {
+        let is_broken = |state: &ClusterState, group| state.broken_script(group).is_some();
+        let scripts_changed = || state.assignments.keys().any(|id| is_broken(state, id) != is_broken(previous, id));
+        if state.attributes != previous.attributes
+            && (scripts_changed() || crate::provider::have_provider_reports_changed(state, previous))
+        {
             return None;
         }
 

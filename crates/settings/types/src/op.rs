@@ -160,7 +160,7 @@ pub struct OpResult {
     #[serde(rename = "took")]
     pub duration: Duration,
     /// A note for the operator about a successful operation, for example that a stop needed SIGTERM or SIGKILL. A probe
-    /// has a remark only if it reports [`OpOutcome::NotRunning`] for lack of a usable status.
+    /// has a remark only if its outcome is presumed for lack of a usable status, and a monitor only if the script is broken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remark: Option<String>,
 }

@@ -196,7 +196,7 @@ impl fmt::Display for ScenarioError {
     }
 }
 
-const AGENT_FAULT_KEYWORDS: [(&str, AgentFault); 12] = [
+const AGENT_FAULT_KEYWORDS: [(&str, AgentFault); 13] = [
     ("fails to start", AgentFault::FailStart),
     ("fails to stop", AgentFault::FailStop),
     ("hangs at start", AgentFault::HangStart),
@@ -208,6 +208,7 @@ const AGENT_FAULT_KEYWORDS: [(&str, AgentFault); 12] = [
     ("says it is stopped", AgentFault::ReportsStopped),
     ("has no status", AgentFault::LacksStatus),
     ("breaks after its start", AgentFault::BreaksAfterStart),
+    ("has a shell error", AgentFault::ShellError),
     ("outlasts its timeouts", AgentFault::Overruns),
 ];
 

@@ -1,5 +1,6 @@
 //! Validates operator commands, and turns them into requests to the DC.
 
+pub(crate) mod broken_scripts;
 pub(crate) mod maintenance;
 pub(crate) mod merge;
 pub(crate) mod move_groups;
@@ -299,9 +300,8 @@ pub(crate) fn move_request(
         };
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }
-    if let Some(refusal) = refused_by_maintenance(cluster, &groups) {
-        return Err(refusal);
-    }
+    refused_by_maintenance(cluster, &groups).map_or(Ok(()), Err)?;
+    broken_scripts::require_working_scripts(cluster, &groups)?;
 
     let request = requests.next_request(cluster);
     let goal = match (&to, &away_from) {
@@ -364,9 +364,8 @@ pub(crate) fn failback_request(
         let text = "Nothing to do: no group is away from its preferred node.".to_owned();
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }
-    if let Some(refusal) = refused_by_maintenance(cluster, &groups) {
-        return Err(refusal);
-    }
+    refused_by_maintenance(cluster, &groups).map_or(Ok(()), Err)?;
+    broken_scripts::require_working_scripts(cluster, &groups)?;
 
     let request = requests.next_request(cluster);
     let mut entry = Entry::Failback { request: request.clone(), groups: groups.clone(), by: label.encode() };

@@ -1,5 +1,6 @@
 //! `hearth node drain` and `online`, and `hearth resource stop`, `start` and `restart`.
 
+use crate::admin::broken_scripts::require_working_scripts;
 use crate::admin::maintenance::refused_by_maintenance;
 use crate::admin::versions::require_history_version;
 use crate::cluster::Cluster;
@@ -59,6 +60,9 @@ pub(crate) fn standby_command(
         .map(|(group, _)| group.clone())
         .collect();
     refused_by_maintenance(cluster, &assigned).map_or(Ok(()), Err)?;
+    if !force {
+        require_working_scripts(cluster, &assigned)?;
+    }
 
     let is_available = |other: &NodeName| {
         let is_online = state.is_admitted(other) && (*other == *cluster.local() || cluster.is_reachable(other));
@@ -133,8 +137,11 @@ pub(crate) fn resource_command(
     name: &str,
 ) -> Result<OverrideCommand, Reply> {
     let members = resolve_members(cluster, state, name, action)?;
-    let groups: BTreeSet<&GroupId> = members.iter().map(|(group, _)| &group.id).collect();
-    refused_by_maintenance(cluster, &groups.into_iter().cloned().collect::<Vec<_>>()).map_or(Ok(()), Err)?;
+    let groups = Vec::from_iter(members.iter().map(|(group, _)| group.id.clone()).collect::<BTreeSet<_>>());
+    refused_by_maintenance(cluster, &groups).map_or(Ok(()), Err)?;
+    if action != ResourceAction::Start {
+        require_working_scripts(cluster, &groups)?;
+    }
 
     let names = |disabled: bool| -> Vec<String> {
         let mut seen = BTreeSet::new();

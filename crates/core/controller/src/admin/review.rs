@@ -17,7 +17,8 @@ pub struct ConfigReview {
     pub undone_changes: Vec<String>,
     /// New resources that could not start on this node, and for which a running resource would be stopped.
     pub unstartable_resources: Vec<ResourceId>,
-    /// A description of each running group that the new constraints would not allow on any online node.
+    /// A description of each running group that the new constraints would not allow on any online node, or that
+    /// would have to stop although its script is broken.
     pub stranded_groups: Vec<String>,
     /// The required node checks that the configuration adds to groups with a running member.
     pub new_checks: Vec<String>,
@@ -96,6 +97,8 @@ pub(crate) fn review_config(cluster: &Cluster, dc: &Dc, config: &Config, failure
     if differences.is_empty() {
         differences.push("constraints, checks, options or the order of the groups change".to_owned());
     }
+    let mut stranded_groups = hearth_forecast::groups_stranded_by(state, &dc.live_view(cluster), config);
+    stranded_groups.extend(super::broken_scripts::groups_disturbed_by(cluster, state, dc.live_view(cluster), config));
     ConfigReview {
         differences,
         undone_changes: if are_local_files_outdated(cluster) {
@@ -104,7 +107,7 @@ pub(crate) fn review_config(cluster: &Cluster, dc: &Dc, config: &Config, failure
             Vec::new()
         },
         unstartable_resources: unstartable_resources(cluster, state, config, failures),
-        stranded_groups: hearth_forecast::groups_stranded_by(state, &dc.live_view(cluster), config),
+        stranded_groups,
         new_checks: new_checks(cluster, state, config),
         is_current,
         is_stale: are_local_files_outdated(cluster) && digests.contains(&cluster.digest().1),
@@ -116,7 +119,7 @@ fn groups_by_id(model: &ResourceModel) -> BTreeMap<&GroupId, &GroupSpec> {
 }
 
 /// Compares two groups, either of which may not exist. The class of a script depends on where each node finds it.
-fn is_same_group(left: Option<&&GroupSpec>, right: Option<&&GroupSpec>) -> bool {
+pub(super) fn is_same_group(left: Option<&&GroupSpec>, right: Option<&&GroupSpec>) -> bool {
     let Some((left, right)) = left.zip(right) else { return left.is_none() && right.is_none() };
     let is_same_member = |(a, b): (&ResourceSpec, &ResourceSpec)| *a == ResourceSpec { class: a.class, ..b.clone() };
     left.preferred_nodes == right.preferred_nodes

@@ -64,7 +64,12 @@ impl Node {
     ) -> Vec<ExecutorOutput> {
         let mut outputs = Vec::new();
         self.resources.invalidate_stale_probes(&self.cluster, now, &mut outputs);
+        let script_errors = self.resources.executor().script_errors().clone();
         self.resources.executor_mut().handle_all(now, inputs, &mut outputs);
+        // Only a full evaluation publishes a script that has broken or been repaired.
+        if *self.resources.executor().script_errors() != script_errors {
+            self.idle.end_idle();
+        }
         outputs
     }
 

@@ -1,6 +1,7 @@
 //! Builds the headline of a cluster in which every enabled group is running. The headline names any condition that
 //! would turn the next fault into an outage.
 
+use crate::admin::broken_scripts::describe_broken_script;
 use crate::admin::maintenance::has_unmonitored_group;
 use crate::report::forecast::describe_first_risk;
 use crate::report::summary::{Headline, clause_about, describe_refused_packets, join_names};
@@ -40,6 +41,10 @@ impl ReportContext<'_> {
                 Some(format!("{node} {reason}. Run `hearth clear {node}` to end the quarantine."))
             })
             .or_else(|| self.describe_failing_check(status))
+            .or_else(|| {
+                let mut groups = self.cluster.cluster_state()?.model.groups.iter();
+                Some(groups.find_map(|group| describe_broken_script(self.cluster, &group.id))? + ". Repair the script.")
+            })
             .or_else(|| describe_first_risk(self.cluster.cluster_state()?, status, forecast))
             .or_else(|| describe_dead_links(status))
             .or_else(|| describe_past_failures(&status.failures));

@@ -1,9 +1,9 @@
 //! Publishes the starts that cannot proceed on this node, so that every node shows the group as blocked, with the cause.
-//! Starts and stops that outlast their timeout are published in the same way.
+//! Starts and stops that outlast their timeout are published in the same way, and so are broken scripts.
 
 use super::Resources;
 use crate::cluster::Cluster;
-use hearth_cib::ClusterState;
+use hearth_cib::{BROKEN_SCRIPT_PREFIX, ClusterState};
 use hearth_types::output::shorten_text;
 use hearth_types::{GroupSpec, ResourceId, Timestamp};
 use std::collections::BTreeMap;
@@ -56,10 +56,9 @@ impl Resources {
     /// longer blocked.
     pub(crate) fn publish_blocked_starts(&mut self, cluster: &Cluster, state: &ClusterState, now: Timestamp) {
         self.blocked_since.retain(|id, _| state.spec(id).is_some());
-        let stored = state
-            .attributes
-            .transient_names(cluster.local())
-            .filter(|name| name.starts_with(START_BLOCKED_PREFIX) || name.starts_with(DELAYED_PREFIX));
+        let stored = state.attributes.transient_names(cluster.local()).filter(|name| {
+            [START_BLOCKED_PREFIX, DELAYED_PREFIX, BROKEN_SCRIPT_PREFIX].iter().any(|it| name.starts_with(it))
+        });
         let mut values: BTreeMap<String, Option<String>> = stored.map(|name| (name.to_owned(), None)).collect();
 
         // Each member of a group waits for the previous one, so only the first blocked member has the real cause.
@@ -74,9 +73,11 @@ impl Resources {
         }
 
         let delayed = self.wait_reasons.iter().filter(|(id, _)| self.executor.is_delayed(id));
-        for (id, text) in delayed.chain(&self.check_responses).take(MAX_BLOCKED_GROUPS) {
+        let delayed = delayed.chain(&self.check_responses).take(MAX_BLOCKED_GROUPS).map(|it| (DELAYED_PREFIX, it));
+        let broken = self.executor.script_errors().iter().take(MAX_BLOCKED_GROUPS).map(|it| (BROKEN_SCRIPT_PREFIX, it));
+        for (prefix, (id, text)) in delayed.chain(broken) {
             if let Some((group, _)) = state.model.resource(id) {
-                values.insert(format!("{DELAYED_PREFIX}{}", group.id), Some(shorten_text(text, MAX_CAUSE_CHARS)));
+                values.insert(format!("{prefix}{}", group.id), Some(shorten_text(text, MAX_CAUSE_CHARS)));
             }
         }
 

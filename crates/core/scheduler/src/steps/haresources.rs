@@ -8,6 +8,7 @@ use super::candidates::{Candidate, best_tier};
 use super::messages::tier_change_reason;
 use super::{Planner, conditions};
 use crate::Cause;
+use crate::eligible::TierDeficit;
 use crate::obstacles::Obstacle;
 use crate::score::NodeRank;
 use crate::targets::{GroupTarget, permitted_members};
@@ -32,9 +33,16 @@ impl Planner<'_> {
             candidates.iter().filter(|candidate| candidate.obstacle.is_none() && Some(candidate.tier) == tier);
         let best = eligible.min_by_key(|candidate| self.rank_candidate(group, candidate, current));
 
+        // Only a fault moves a group with a broken script, because its stop will fail.
+        let has_enough_pings = |owner: &Candidate| {
+            !matches!(tier.and_then(|best| owner.tier.deficit(best)), Some(TierDeficit::Pings { .. }))
+        };
         let chosen = match owner.and_then(|owner| owner.obstacle.as_ref()) {
             Some(Obstacle { eviction: None, .. }) => owner,
             Some(Obstacle { is_immediate: false, .. }) => best.or(owner),
+            None if owner.is_some_and(has_enough_pings) && self.cluster_state.broken_script(&group.id).is_some() => {
+                owner
+            }
             _ => best,
         };
         let Some(chosen) = chosen else { return GroupTarget::default() };

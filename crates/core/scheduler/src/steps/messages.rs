@@ -144,6 +144,9 @@ impl Planner<'_> {
             Some(TierDeficit::FailbackDelay) | None => {}
         }
 
+        if let Some((owner, _)) = self.cluster_state.broken_script(&group.id) {
+            return format!("could run it{and_preferred}, but a broken script keeps it on {owner}");
+        }
         if let Some(target) = target {
             return outscored_reason(target, candidate.index);
         }

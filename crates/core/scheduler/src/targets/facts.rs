@@ -333,6 +333,13 @@ impl<'a> PlacementContext<'a> {
             };
         }
 
+        // No preference may move a unit with a broken script, because its stop would fail.
+        for (index, unit) in self.model.units.iter().enumerate() {
+            if self.groups_of(unit, false).iter().any(|id| self.cluster_state.broken_script(id).is_some()) {
+                engine.raise_stickiness(index, Score::MUST.value());
+            }
+        }
+
         // The load that decides between nodes with equal scores is about to change.
         if suspends_balancing {
             self.resting_units().for_each(|unit| engine.raise_stickiness(unit, 1));

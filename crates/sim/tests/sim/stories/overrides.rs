@@ -286,6 +286,32 @@ fn a_group_that_stays_down_in_maintenance_is_blocked_on_every_node() {
     }
 }
 
+/// Harm: a command kills a healthy database, and cannot start it elsewhere.
+#[test]
+fn a_group_with_a_broken_script_is_neither_stopped_nor_moved() {
+    let groups = vec![group(&["a"], vec![address(IP), script("db")])];
+    let mut cluster = TestCluster::with_layout(2, groups, |layout| layout.driver_monitors = false).start_serving();
+    cluster.set_agent_fault(A, "db", Some(AgentFault::ShellError));
+    cluster.wait_for(ms(30_000), "b reports it", |cluster| cluster.status(B).summary.contains("Repair the script"));
+    assert_eq!(cluster.status(B).health, hearth_api::Health::Degraded);
+    crate::stories::readiness::assert_published(&cluster, A, "broken-script::10.0.0.50");
+
+    let move_to_b = || Request::Move { name: None, from: None, to: Some("b".into()), wait: true };
+    for request in [
+        move_to_b(),
+        Request::Takeover { which: GroupSelector::All, wait: true },
+        standby_request("a", true),
+        resource_request(ResourceAction::Stop, "db"),
+        resource_request(ResourceAction::Restart, IP),
+    ] {
+        assert_reply(&mut cluster, request, "Refused", "because on a its status fails");
+    }
+
+    cluster.set_agent_fault(A, "db", None);
+    cluster.wait_for(ms(30_000), "b sees the repair", |cluster| !cluster.status(B).summary.contains("Repair"));
+    assert_reply(&mut cluster, move_to_b(), "Done", "");
+}
+
 /// Returns a pair in which `web` has died on a, and stays stopped until an operator clears the failure.
 fn pair_with_halted_service() -> TestCluster {
     let options = FailureOptions { on_fail: Some(OnFail::Stop), ..FailureOptions::default() };

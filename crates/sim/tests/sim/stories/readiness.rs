@@ -10,12 +10,13 @@ use std::collections::BTreeMap;
 
 const STORED_ATTRIBUTES_SAMPLE: &str = include_str!("../../stored/wire-6/readiness.json");
 const STORED_RESULTS_SAMPLE: &str = include_str!("../../stored/readiness-attributes.json");
+const STORED_SCRIPT_SAMPLE: &str = include_str!("../../stored/broken-script-attribute.json");
 
 /// Asserts that both nodes of a pair have an attribute of `node` in their cluster state, with the value in the sample.
 pub fn assert_published(world: &Simulator, node: usize, name: &str) {
     let parse = |text| serde_json::from_str::<BTreeMap<String, String>>(text).unwrap();
     let sample: BTreeMap<String, String> =
-        [STORED_ATTRIBUTES_SAMPLE, STORED_RESULTS_SAMPLE].into_iter().flat_map(parse).collect();
+        [STORED_ATTRIBUTES_SAMPLE, STORED_RESULTS_SAMPLE, STORED_SCRIPT_SAMPLE].into_iter().flat_map(parse).collect();
     for host in &world.site.hosts {
         let state = host.controller.as_ref().and_then(|controller| controller.cluster_state()).unwrap();
         assert_eq!(state.attribute(&world.site.name(node).into(), name), Some(sample[name].as_str()));

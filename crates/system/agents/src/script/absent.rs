@@ -28,14 +28,21 @@ pub(super) fn record_start(scripts: &Scripts, resource: &ResourceId, has_agent: 
 }
 
 /// Runs an operation without a script. The resource counts as stopped, unless it has left processes behind or the
-/// script was removed after its start.
+/// script was removed after its start. A monitor then sets `remark`, as for a broken script.
 pub(super) async fn run(
     scripts: &Scripts,
     processes: &ProcessTracker,
     request: &OpRequest,
     record: &ServiceRecord,
     message: String,
+    remark: &mut Option<String>,
 ) -> io::Result<OpOutcome> {
+    let is_monitored =
+        record.is_started && request.action == OpAction::Monitor && !request.resource.agent.starts_with("ocf:");
+    if is_monitored && (record.is_untraceable() || !processes.service_processes().await?.is_empty()) {
+        *remark = Some(message);
+        return Ok(OpOutcome::Ok);
+    }
     if record.is_started {
         let path = record_path(scripts, &request.resource.id);
         let remedy = format!("restore the script, or stop the service by hand and remove {}", path.display());

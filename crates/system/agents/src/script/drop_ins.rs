@@ -163,7 +163,7 @@ fn write_if_changed(path: &Path, text: &str) -> io::Result<()> {
 }
 
 /// Returns the name of the unit that systemd creates for a mount point, as `systemd-escape --path` does.
-fn mount_unit(directory: &Path) -> String {
+pub fn mount_unit(directory: &Path) -> String {
     // Only the parent is resolved: looking up the mount point itself can hang on a dead NFS server.
     let parent = directory.parent().and_then(|parent| parent.canonicalize().ok());
     let path =

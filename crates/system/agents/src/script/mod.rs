@@ -26,8 +26,8 @@ mod triggers;
 mod unit;
 
 pub use bus::SuspendInhibitor;
-pub use drop_ins::RELEASED_UNITS;
 pub(crate) use drop_ins::install_mount_drop_in;
+pub use drop_ins::{RELEASED_UNITS, mount_unit};
 pub use environment::Scripts;
 pub use file::{CallingConvention, ScriptFile};
 pub use ocf::query_metadata;
@@ -207,7 +207,7 @@ async fn run_agent(
         }
         Agent::NoUnit(error) => return Ok(unit::not_installed_outcome(format!("{error:#}"))),
         Agent::NoScript(error) => {
-            return absent::run(scripts, &processes, request, &record, format!("{error:#}")).await;
+            return absent::run(scripts, &processes, request, &record, format!("{error:#}"), remark).await;
         }
     };
 
@@ -217,7 +217,7 @@ async fn run_agent(
         // The script had a status when it started the service. An emptied script would report a successful stop.
         if source.actions == ActionSupport::None {
             let message = format!("{} no longer has a stop action", script.path.display());
-            return absent::run(scripts, &processes, request, &record, message).await;
+            return absent::run(scripts, &processes, request, &record, message, remark).await;
         }
     } else if source.actions != ActionSupport::Status && record.is_status_usable() {
         record.status = StatusQuality::Silent;
@@ -243,7 +243,7 @@ async fn run_agent(
 
     let outcome = match request.action {
         OpAction::Probe => operation.probe(cancel, remark).await?,
-        OpAction::Monitor => operation.monitor(cancel).await?,
+        OpAction::Monitor => operation.monitor(cancel, remark).await?,
         OpAction::Start => start::run(&operation, cancel, remark).await?,
         OpAction::Stop => stop::run(&operation, cancel, remark).await?,
         OpAction::Notify => operation.notify(cancel).await,

@@ -4,7 +4,7 @@ use super::record::{ServiceRecord, StatusQuality, record_path};
 use super::service::UnitSnapshot;
 use super::state::{self, UnitState};
 use super::status::{self, StatusResponse, StatusVerdict};
-use super::{CallingConvention, NOT_INSTALLED, ScriptOperation, ocf};
+use super::{ActionSupport, CallingConvention, NOT_INSTALLED, ScriptOperation, ocf};
 use crate::cancel::Cancel;
 use crate::process::ProcessResult;
 use crate::process::procfs::{self, format_list};
@@ -93,7 +93,7 @@ impl ScriptOperation<'_> {
         format!("repair the script, or stop the service by hand and remove {}", record.display())
     }
 
-    /// Returns whether the resource is running. Sets `remark` if it only counts as stopped for lack of a usable status.
+    /// Returns whether the resource is running. Sets `remark` if that is only presumed, for lack of a usable status.
     pub(super) async fn probe(&self, cancel: &Cancel, remark: &mut Option<String>) -> io::Result<OpOutcome> {
         let (scripts, id) = (self.scripts, &self.request.resource.id);
         if self.request.options.presumes_running && !self.record.is_status_usable() {
@@ -104,7 +104,9 @@ impl ScriptOperation<'_> {
 
         let outcome = self.probe_script_and_unit(cancel).await?;
         let is_usable = self.record.is_status_usable() && ServiceRecord::load(scripts, id)?.is_status_usable();
-        if outcome == OpOutcome::NotRunning && !is_usable {
+        // A script that ignores its action leaves nothing that an operator could stop.
+        let is_presumed = self.record.is_untraceable() && self.source.actions != ActionSupport::None;
+        if !is_usable && (outcome == OpOutcome::NotRunning || is_presumed) {
             *remark = Some(format!("{} does not report the state of the service", self.status_command()));
         }
         Ok(outcome)
@@ -124,7 +126,9 @@ impl ScriptOperation<'_> {
             snapshot => snapshot?,
         };
 
-        if let Some(failure) = snapshot.unit.failed_stop(&self.record).filter(|_| outcome != OpOutcome::Ok) {
+        if let Some(failure) =
+            snapshot.unit.failed_stop(&self.record, &self.request.resource).filter(|_| outcome != OpOutcome::Ok)
+        {
             return Ok(failure);
         }
 
@@ -274,13 +278,14 @@ impl ScriptOperation<'_> {
     }
 
     /// Returns whether the resource is still running. For an init script, systemd's view of its unit and parts counts too.
-    pub(super) async fn monitor(&self, cancel: &Cancel) -> io::Result<OpOutcome> {
+    /// Sets `remark` if the script is broken.
+    pub(super) async fn monitor(&self, cancel: &Cancel, remark: &mut Option<String>) -> io::Result<OpOutcome> {
         let deadline = Instant::now() + self.request.timeout;
         let (mut timeout, mut attempts) = (self.request.timeout, 1);
         loop {
             let started_at = state::monotonic_now();
             let outcome = match self.record.is_status_usable() {
-                true => self.monitor_status(timeout, cancel).await?,
+                true => self.monitor_status(timeout, cancel, remark).await?,
                 false => self.infer_state().await?,
             };
 
@@ -313,17 +318,23 @@ impl ScriptOperation<'_> {
 
     /// Runs the status action for a monitor. A shell error is a fault of the script and not of the service, which a
     /// restart would only interrupt.
-    async fn monitor_status(&self, timeout: Duration, cancel: &Cancel) -> io::Result<OpOutcome> {
-        let (response, finished) = match self.query_status(timeout, cancel).await {
-            Ok(result) => result,
+    async fn monitor_status(
+        &self,
+        timeout: Duration,
+        cancel: &Cancel,
+        remark: &mut Option<String>,
+    ) -> io::Result<OpOutcome> {
+        let may_infer = self.record.is_started && self.script.convention != CallingConvention::Ocf;
+        let error = match self.query_status(timeout, cancel).await {
+            Ok((response, _)) if may_infer && response.verdict == StatusVerdict::Broken => response.quoted_output(),
+            Err(OpOutcome::Failed { code: Some(NOT_INSTALLED), message }) if may_infer => format!("`{message}`"),
+            Ok((response, finished)) => return Ok(self.evaluate_response(&response, &finished)),
             Err(outcome) => return Ok(outcome),
         };
-        if response.verdict == StatusVerdict::Broken && self.record.is_started {
-            let record = ServiceRecord { status: StatusQuality::Broken, ..self.record.clone() };
-            self.distrust_status(record, &format!("it fails with {}", response.quoted_output()));
-            return self.infer_state().await;
-        }
-        Ok(self.evaluate_response(&response, &finished))
+        let record = ServiceRecord { status: StatusQuality::Broken, ..self.record.clone() };
+        self.distrust_status(record, &format!("it fails with {error}"));
+        *remark = Some(format!("{} fails with {error}", self.status_command()));
+        self.infer_state().await
     }
 
     /// Returns whether the resource is running, by the script's status alone.

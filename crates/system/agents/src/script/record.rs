@@ -18,7 +18,7 @@ use std::{fs, io};
 pub(super) struct ServiceRecord {
     /// True from a successful start, or a probe that found the service running, until a confirmed stop.
     pub is_started: bool,
-    /// True if the started service had processes that this node can find.
+    /// True if the started service had processes that this node can find, and no failed stop has signalled them.
     pub has_processes: bool,
     pub status: StatusQuality,
     /// The script in resource.d that runs the service, if its status is usable.

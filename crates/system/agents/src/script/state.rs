@@ -3,7 +3,7 @@
 use super::record::ServiceRecord;
 use crate::process::cgroup::Cgroup;
 use crate::process::procfs::{self, ProcessStat};
-use hearth_types::OpOutcome;
+use hearth_types::{OpOutcome, ResourceSpec};
 use nix::time::{ClockId, clock_gettime};
 use std::io;
 use std::time::Duration;
@@ -187,10 +187,14 @@ impl UnitState {
     }
 
     /// Returns a failure if the unit of a started service without processes has failed. Only its `ExecStop=` can end such a
-    /// service, and systemd counts the unit as down even if that command has failed.
-    pub(super) fn failed_stop(&self, record: &ServiceRecord) -> Option<OpOutcome> {
-        let UnitState { name, result, .. } = self;
-        (self.state == "failed" && self.has_been_active && record.is_untraceable()).then(|| OpOutcome::Failed {
+    /// service, and systemd counts the unit as down even if that command has failed. The same applies to a unit that
+    /// holds data, if its stop has failed or timed out.
+    pub(super) fn failed_stop(&self, record: &ServiceRecord, resource: &ResourceSpec) -> Option<OpOutcome> {
+        let UnitState { name, result, main_exit: (code, status), .. } = self;
+        // An exit code that is not the main process's belongs to a stop command.
+        let has_stop_failed = result == "timeout" || (result == "exit-code" && (code != "1" || status == "0"));
+        let is_doubtful = record.is_untraceable() || (record.is_started && resource.holds_data() && has_stop_failed);
+        (self.state == "failed" && self.has_been_active && is_doubtful).then(|| OpOutcome::Failed {
             code: None,
             message: format!(
                 "may still be active: the stop command of {name} has failed ({result}); stop the service by hand, then \

@@ -21,10 +21,13 @@ use std::{fmt, io};
 const SIGTERM_GRACE: Duration = Duration::from_secs(5);
 /// The time that killed processes may take to disappear.
 const SIGKILL_TIMEOUT: Duration = Duration::from_secs(2);
-/// The longest timeout of the final status call.
+/// The time that the final status call and the repeated stop action may take together.
 const FINAL_STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of the repeated stop action if the status has already confirmed the stop, so that a script which always
+/// hangs barely delays a failover.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest time that a stop may take beyond its timeout. It covers killing a hanging script, SIGTERM, SIGKILL, the
-/// final status call, and killing that call.
+/// final calls, and killing one of them.
 pub const MAX_STOP_OVERRUN: Duration = Duration::from_secs(27);
 /// The maximum number of calls of the stop action.
 const MAX_STOP_ATTEMPTS: u32 = 4;
@@ -48,12 +51,14 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 enum StopActionResult {
     /// The operation is complete, with this outcome.
     Done(OpOutcome),
-    /// The action failed, and escalation is needed. The text describes what was tried.
-    Failed(String),
+    /// The action failed, and escalation is needed. Holds what was tried, and the time to wait after SIGTERM.
+    Failed(String, Duration),
+    /// The action succeeded, but the described processes did not exit.
+    Incomplete(String),
 }
 
 /// Runs the script's stop action, and escalates to SIGTERM and SIGKILL for any remaining processes. After an
-/// escalation, the status must confirm that the service is not running.
+/// escalation, the script must confirm the stop, because it may have activated a volume too.
 ///
 /// # Errors
 /// systemd or /proc did not respond, so the resource may be active.
@@ -73,8 +78,9 @@ pub(super) async fn run(
         return Ok(outcome);
     }
 
-    if let Some(service) = operation.service.as_ref().filter(|_| operation.record.is_untraceable())
-        && let Some(failure) = service.query_unit().await?.failed_stop(&operation.record)
+    let (record, resource) = (&operation.record, &operation.request.resource);
+    if let Some(service) = operation.service.as_ref().filter(|_| record.is_untraceable() || resource.holds_data())
+        && let Some(failure) = service.query_unit().await?.failed_stop(record, resource)
     {
         return Ok(failure);
     }
@@ -91,12 +97,19 @@ async fn stop_with_escalation(
     cancel: &Cancel,
     remark: &mut Option<String>,
 ) -> io::Result<OpOutcome> {
-    let mut stages = match stop_with_retries(operation, units, cancel).await? {
+    let (mut stages, has_failed, grace) = match stop_with_retries(operation, units, cancel).await? {
         StopActionResult::Done(outcome) => return Ok(outcome),
-        StopActionResult::Failed(stage) => vec![stage],
+        StopActionResult::Failed(stage, grace) => (vec![stage], true, grace),
+        StopActionResult::Incomplete(stage) => (vec![stage], false, SIGTERM_GRACE),
     };
 
-    for (signal, wait) in [(Signal::SIGTERM, SIGTERM_GRACE), (Signal::SIGKILL, SIGKILL_TIMEOUT)] {
+    let resource = &operation.request.resource;
+    let is_forced = has_failed && !resource.is_stateless() && !Leftovers::find_all(operation, units).await?.is_empty();
+    if is_forced {
+        // A later stop or probe must not take the exit of these processes as evidence either.
+        ServiceRecord { has_processes: false, ..operation.record.clone() }.store(operation.scripts, &resource.id);
+    }
+    for (signal, wait) in [(Signal::SIGTERM, grace), (Signal::SIGKILL, SIGKILL_TIMEOUT)] {
         let Some(stage) = signal_and_wait(operation, units, signal, wait, cancel).await? else { break };
         stages.push(stage);
         if cancel.is_cancelled() {
@@ -109,11 +122,25 @@ async fn stop_with_escalation(
         stages.push("no process that it started is left".to_string());
     }
 
-    let timeout = operation.request.resource.timeouts.monitor.min(FINAL_STATUS_TIMEOUT);
-    let final_status = match status_after_failed_stop(operation, timeout, cancel).await {
-        OpOutcome::NotRunning if leftovers.is_empty() => {
+    let (began_at, timeout) = (Instant::now(), resource.timeouts.monitor.min(FINAL_STATUS_TIMEOUT));
+    let status = status_after_failed_stop(operation, is_forced, timeout, cancel).await;
+    let mut is_stopped = status == OpOutcome::NotRunning && !(has_failed && requires_successful_stop(operation));
+    // The stop action may have hung on the processes, before it got to release anything else.
+    let has_stop_action = operation.source.actions != ActionSupport::None;
+    if is_forced && has_stop_action && matches!(status, OpOutcome::NotRunning | OpOutcome::Failed { .. }) {
+        let time_left = FINAL_STATUS_TIMEOUT.saturating_sub(began_at.elapsed());
+        let repeated =
+            operation.invoke("stop", time_left.min(if is_stopped { CLEANUP_TIMEOUT } else { timeout }), cancel);
+        is_stopped |= repeated.await.is_ok_and(|finished| operation.stop_outcome(&finished) == OpOutcome::Ok);
+    }
+
+    let final_status = match status {
+        _ if is_stopped && leftovers.is_empty() => {
             *remark = Some(stages.join("; "));
             return Ok(OpOutcome::Ok);
+        }
+        OpOutcome::NotRunning if !is_stopped => {
+            format!("it holds data, so its stop action must succeed; {}", operation.describe_remedy())
         }
         OpOutcome::NotRunning => "the status action reports that it is not running".to_string(),
         OpOutcome::Ok => "the status action still reports that it is running".to_string(),
@@ -180,7 +207,8 @@ async fn stop_with_retries(
     units: Option<&StopSet<'_>>,
     cancel: &Cancel,
 ) -> io::Result<StopActionResult> {
-    let deadline = Instant::now() + operation.time_limit;
+    let started_at = Instant::now();
+    let deadline = started_at + operation.time_limit;
     let mut backoff = INITIAL_BACKOFF;
     let mut attempts = 0;
     loop {
@@ -191,14 +219,20 @@ async fn stop_with_retries(
                 OpOutcome::Failed { message, .. } => message,
                 _ => return wait_for_exit(operation, units, deadline, cancel).await,
             },
-            Err(OpOutcome::TimedOut { message }) => return Ok(StopActionResult::Failed(message)),
+            Err(OpOutcome::TimedOut { message }) => return Ok(StopActionResult::Failed(message, SIGTERM_GRACE)),
             Err(OpOutcome::Failed { message, .. }) => message,
             Err(outcome) => return Ok(StopActionResult::Done(outcome)),
         };
 
         // Some scripts fail to stop a service that is not running, which is not an error.
         let remaining = deadline.saturating_duration_since(Instant::now());
-        match status_after_failed_stop(operation, remaining.min(operation.request.timeout), cancel).await {
+        let mut grace = SIGTERM_GRACE;
+        match status_after_failed_stop(operation, false, remaining.min(operation.request.timeout), cancel).await {
+            // A broken script has not asked the service to exit, so a database has not begun its last checkpoint yet.
+            OpOutcome::Failed { .. } if !operation.request.options.is_urgent => {
+                grace = grace.max(operation.request.timeout.saturating_sub(started_at.elapsed()));
+            }
+            OpOutcome::NotRunning if requires_successful_stop(operation) => {}
             OpOutcome::NotRunning if Leftovers::find_all(operation, units).await?.is_empty() => {
                 tracing::warn!(resource = %operation.request.resource.id, why, "stop failed, but it is not running");
                 return Ok(StopActionResult::Done(OpOutcome::Ok));
@@ -211,7 +245,7 @@ async fn stop_with_retries(
         if attempts >= MAX_STOP_ATTEMPTS || operation.source.actions == ActionSupport::None || remaining <= backoff * 2
         {
             let tried = if attempts == 1 { "once".to_string() } else { format!("{attempts} times") };
-            return Ok(StopActionResult::Failed(format!("stop was tried {tried}: {why}")));
+            return Ok(StopActionResult::Failed(format!("stop was tried {tried}: {why}"), grace));
         }
 
         let mut cancelled = cancel.clone();
@@ -251,7 +285,7 @@ async fn wait_for_exit(
         // A unit without a job will not stop by itself.
         let limit = if leftovers.units.is_empty() { limit } else { limit.min(timeout) };
         if started_at.elapsed() >= limit {
-            return Ok(StopActionResult::Failed(format!(
+            return Ok(StopActionResult::Incomplete(format!(
                 "stop reported success, but {leftovers} did not exit within {}{}",
                 format_duration(if limit > timeout { LONG_LIMIT } else { timeout }),
                 timeout_advice(operation.request)
@@ -293,29 +327,40 @@ async fn wait_for_exit(
     }))
 }
 
+/// Returns true if the status cannot make up for a failed stop. It may check only a process, and not the storage.
+fn requires_successful_stop(operation: &ScriptOperation<'_>) -> bool {
+    operation.record.is_started && operation.request.resource.holds_data()
+}
+
 /// Returns whether the resource is running after a failed stop. The caller checks for remaining processes.
+/// `is_forced` is true if signals have ended the processes.
 ///
-/// A started service counts as stopped only if its status reports that explicitly, or if its processes were known.
-/// Otherwise another node would start the service while it may still be running here.
-async fn status_after_failed_stop(operation: &ScriptOperation<'_>, timeout: Duration, cancel: &Cancel) -> OpOutcome {
+/// A started service counts as stopped only if its status reports that explicitly, or if its known processes have exited
+/// by themselves and its script still runs. Otherwise another node would start a service that may still be active here.
+async fn status_after_failed_stop(
+    operation: &ScriptOperation<'_>,
+    is_forced: bool,
+    timeout: Duration,
+    cancel: &Cancel,
+) -> OpOutcome {
     let record = &operation.record;
+    let has_exited = !record.is_started || (record.has_processes && !is_forced);
+    let needs_no_script = has_exited && (!record.is_started || operation.request.resource.is_stateless());
     // A script that ignores its action has no stop that could fail.
     if operation.source.actions == ActionSupport::None {
         return OpOutcome::NotRunning;
     }
     if !record.is_status_usable() {
         let message = format!("the script has no usable status action; {}", operation.describe_remedy());
-        return if record.is_untraceable() { OpOutcome::Failed { code: None, message } } else { OpOutcome::NotRunning };
+        return if has_exited { OpOutcome::NotRunning } else { OpOutcome::Failed { code: None, message } };
     }
     match operation.query_status(timeout, cancel).await {
         Ok((response, _)) if response.verdict == StatusVerdict::Running => OpOutcome::Ok,
-        Ok((response, _)) if operation.is_stopped_by(&response) => OpOutcome::NotRunning,
-        // A script that cannot run has no usable status either. Blocking the group after its processes were killed
-        // would leave the service down on all nodes.
-        Ok((response, _)) if response.verdict == StatusVerdict::Broken && !record.is_untraceable() => {
+        Ok((response, _)) if response.is_explicit || (has_exited && operation.is_stopped_by(&response)) => {
             OpOutcome::NotRunning
         }
-        Err(OpOutcome::Failed { code: Some(NOT_INSTALLED), .. }) if !record.is_untraceable() => OpOutcome::NotRunning,
+        Ok((response, _)) if response.verdict == StatusVerdict::Broken && needs_no_script => OpOutcome::NotRunning,
+        Err(OpOutcome::Failed { code: Some(NOT_INSTALLED), .. }) if needs_no_script => OpOutcome::NotRunning,
         Ok((_, finished)) => operation.unconfirmed_outcome(&finished),
         Err(outcome) => outcome,
     }

@@ -80,7 +80,7 @@ pub(super) async fn run(
 
     let id = &request.resource.id;
     match (request.action, &outcome) {
-        // The state of a unit with processes needs no record.
+        // The state of a unit with processes needs no record, unless it holds data.
         (OpAction::Start | OpAction::Probe, OpOutcome::Ok) => {
             let snapshot = service.snapshot().await.ok();
             // systemd reports a successful start as soon as it has forked. A process that has exited since then must not pass for a
@@ -93,16 +93,18 @@ pub(super) async fn run(
                     _ => outcome,
                 });
             }
-            let is_started = snapshot.is_some_and(|snapshot| {
+            let is_untraceable = snapshot.is_some_and(|snapshot| {
                 snapshot.unit.name.ends_with(".service") && !snapshot.all().any(UnitState::is_running_service)
             });
-            ServiceRecord { is_started, ..ServiceRecord::default() }.store(scripts, id);
+            let has_processes = !is_untraceable && request.resource.holds_data();
+            ServiceRecord { is_started: is_untraceable || has_processes, has_processes, ..ServiceRecord::default() }
+                .store(scripts, id);
         }
         // A record that names a script belongs to a service that this unit has not run.
         _ if !record.is_started || record.script.is_some() => {}
         (OpAction::Stop, OpOutcome::Ok)
         | (OpAction::Probe, OpOutcome::NotRunning | OpOutcome::Failed { code: Some(NOT_INSTALLED), .. }) => {
-            match service.query_unit().await?.failed_stop(record) {
+            match service.query_unit().await?.failed_stop(record, &request.resource) {
                 Some(failure) => return Ok(failure),
                 None => record.store_stopped(scripts, id),
             }

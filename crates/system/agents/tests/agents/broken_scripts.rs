@@ -3,10 +3,12 @@
 use crate::support::*;
 use crate::units::{site_with_units, unit_request};
 use hearth_agents::process::procfs;
-use hearth_types::{OpAction, OpOutcome, OpRequest};
+use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceSpec};
 use nix::sys::signal::Signal;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A script for a resource without processes. Its status suits all three conventions.
@@ -96,7 +98,8 @@ async fn shell_error_in_a_monitor_is_not_a_failure_of_the_service() {
     fs::write(site.file("settings"), "").expect("a file");
     assert_eq!(site.run(request(OpAction::Start)).await, OpOutcome::Ok);
     fs::remove_file(site.file("settings")).expect("a file");
-    assert_eq!(site.run(request(OpAction::Monitor)).await, OpOutcome::Ok);
+    let monitored = site.run_for_result(request(OpAction::Monitor)).await;
+    assert!(monitored.outcome == OpOutcome::Ok && monitored.remark.is_some(), "{monitored:?}");
 
     fs::write(site.file("settings"), "").expect("a file");
     fs::remove_file(site.file("mapped")).expect("a file");
@@ -123,24 +126,123 @@ esac"#;
     assert_ne!(site.run(heartbeat_request(OpAction::Probe, "db", &[])).await, OpOutcome::Ok);
 }
 
-/// Harm: a move kills a healthy service, and then starts it nowhere, because its script has broken since the start.
+/// Starts a script that maps a volume and runs a server. `actions` are the other branches of its `case`.
+async fn start_server_with_volume(actions: &str, request: impl Fn(OpAction) -> OpRequest) -> TestSite {
+    let site = TestSite::new();
+    let start = r#"start) : >"$SITE/mapped"; setsid sleep 600 >/dev/null 2>&1 & echo $! >"$SITE/pid" ;;"#;
+    let is_up = r#"is_up() { grep -qs 'State:.[^Z]' "/proc/$(cat "$SITE/pid" 2>/dev/null || echo 0)/status"; }"#;
+    site.write_script("db", &format!("{is_up}\ncase $1 in\n{start}\n{actions}\nesac"));
+    assert_eq!(site.run(request(OpAction::Start)).await, OpOutcome::Ok);
+    site
+}
+
+/// A status that checks only the server.
+const SERVER_STATUS: &str = "status) is_up && echo running || echo stopped ;;";
+
+fn db_request(action: OpAction) -> OpRequest {
+    if action == OpAction::Stop { short_request(action, "db") } else { heartbeat_request(action, "db", &[]) }
+}
+
+fn with_spec(mut request: OpRequest, edit: impl FnOnce(&mut ResourceSpec)) -> OpRequest {
+    edit(Arc::make_mut(&mut request.resource));
+    request
+}
+
+/// Harm: a volume is active on two nodes, because the server on it was killed. Or a stateless service blocks its group.
 #[tokio::test]
-async fn service_with_a_broken_script_is_stopped_when_its_processes_have_exited() {
-    let body = r#"case $1 in
-start) setsid sleep 600 >/dev/null 2>&1 & : >"$SITE/up" ;;
-status) [ -e "$SITE/up" ] && echo running || echo stopped ;;
-"#;
-    for first_lines in ["#!/bin/sh", "#!/bin/sh\n. /no/such/settings", "#!/no/such/shell"] {
-        let site = TestSite::new();
-        site.write_script("db", &format!("{body}esac"));
-        assert_eq!(site.run(heartbeat_request(OpAction::Start, "db", &[])).await, OpOutcome::Ok);
-        write_program(&site.dir.path().join("resource.d/db"), &format!("{first_lines}\n{body}"));
-        for action in [OpAction::Stop, OpAction::Probe] {
-            let expected = if action == OpAction::Stop { OpOutcome::Ok } else { OpOutcome::NotRunning };
-            assert_eq!(site.run(short_request(action, "db")).await, expected, "{first_lines}");
-            assert!(site.processes().is_empty(), "{first_lines}");
+async fn killing_the_processes_of_a_broken_script_stops_only_a_stateless_service() {
+    for text in ["#!/bin/sh\n. /no/such/settings", "#!/no/such/shell", "#!/bin/sh\nexit 1"] {
+        for is_stateless in [false, true] {
+            let request =
+                |action| with_spec(db_request(action), |spec| spec.exclusive_objects.retain(|_| !is_stateless));
+            let site = start_server_with_volume(SERVER_STATUS, request).await;
+            write_program(
+                &site.dir.path().join("resource.d/db"),
+                &format!("{text}\ncase $1 in stop|status) ;; esac\n"),
+            );
+            match is_stateless {
+                true => assert_eq!(site.run(request(OpAction::Stop)).await, OpOutcome::Ok, "{text}"),
+                false => {
+                    assert!(failure_message(site.run(request(OpAction::Stop)).await).contains("may still be active"));
+                    assert_may_be_active(&site, "db", text).await;
+                }
+            }
+            assert!(site.processes().is_empty(), "{text}");
         }
     }
+}
+
+/// Harm: a script that cannot run gets its healthy service stopped, or hides a crash.
+#[tokio::test]
+async fn script_that_cannot_run_is_reported_without_a_failure_of_its_service() {
+    let faults: [fn(&Path); 3] = [
+        |path| write_program(path, "#!/bin/sh\r\ncase $1 in stop|status) ;; esac\r\n"),
+        |path| fs::set_permissions(path, fs::Permissions::from_mode(0o644)).expect("a mode"),
+        |path| fs::remove_file(path).expect("the script"),
+    ];
+    for fault in faults {
+        let site = start_server_with_volume(SERVER_STATUS, db_request).await;
+        fault(&site.dir.path().join("resource.d/db"));
+        let result = site.run_for_result(db_request(OpAction::Monitor)).await;
+        assert!(result.outcome == OpOutcome::Ok && result.remark.is_some(), "{result:?}");
+        procfs::signal_all(&site.processes(), Signal::SIGKILL);
+        eventually("the service has exited", || site.processes().is_empty()).await;
+        assert_ne!(site.run(db_request(OpAction::Monitor)).await, OpOutcome::Ok);
+    }
+}
+
+/// Harm: the retry of a failed stop succeeds, because the first attempt has killed the processes.
+#[tokio::test]
+async fn failed_stop_of_a_script_without_a_status_stays_failed() {
+    let site = start_server_with_volume("stop) exit 1 ;;", db_request).await;
+    for _ in 0..2 {
+        assert!(failure_message(site.run(db_request(OpAction::Stop)).await).contains("may still be active"));
+    }
+}
+
+/// Harm: the stop hangs on its server, which is killed, and the volume stays active. Or such a service cannot fail over.
+#[tokio::test]
+async fn stop_that_hung_on_its_server_is_repeated_to_release_the_rest() {
+    let stop = r#"stop) while is_up; do sleep 0.05; done; rm "$SITE/mapped" ;;"#;
+    for (status, is_data) in [(SERVER_STATUS, false), (SERVER_STATUS, true), ("", false)] {
+        let request = |action| with_spec(db_request(action), |spec| spec.is_declared_data = is_data);
+        let site = start_server_with_volume(&format!("{stop}\n{status}"), request).await;
+        assert_eq!(site.run(request(OpAction::Stop)).await, OpOutcome::Ok, "{status}");
+        assert!(!site.file("mapped").exists(), "{status}");
+    }
+}
+
+/// Harm: a volume that cannot be released counts as stopped, because the status checks only the server.
+#[tokio::test]
+async fn status_makes_up_for_a_failed_stop_only_without_data() {
+    for is_data in [false, true] {
+        let request = |action| with_spec(db_request(action), |spec| spec.is_declared_data = is_data);
+        let site = start_server_with_volume(&format!("stop) exit 1 ;;\n{SERVER_STATUS}"), request).await;
+        for _ in 0..2 {
+            let outcome = site.run(request(OpAction::Stop)).await;
+            assert_eq!(outcome == OpOutcome::Ok, !is_data, "{outcome:?}");
+        }
+    }
+}
+
+/// Harm: a database is killed in its last checkpoint, 5 s after its broken script has failed to stop it.
+#[tokio::test]
+async fn service_with_a_broken_script_gets_the_stop_timeout_to_exit() {
+    let mut site = TestSite::new();
+    let serve = r#"trap 'sleep 6 && echo whole >"$SITE/data"; exit' TERM; : >"$SITE/up"; while :; do sleep 0.05; done"#;
+    site.scripts.env.insert("SERVE".into(), serve.into());
+    let body = r#". "$SITE/settings"
+case $1 in
+start) setsid sh -c "$SERVE" >/dev/null 2>&1 & ;;
+status) [ -e "$SITE/up" ] && echo running || echo stopped ;;
+esac"#;
+    site.write_script("db", body);
+    fs::write(site.file("settings"), "").expect("a file");
+    assert_eq!(site.run(db_request(OpAction::Start)).await, OpOutcome::Ok);
+    fs::remove_file(site.file("settings")).expect("a file");
+    let stop = with_timeout(db_request(OpAction::Stop), Duration::from_secs(60));
+    assert!(failure_message(site.run(stop).await).contains("may still be active"));
+    assert_eq!(site.read_file("data"), "whole\n");
 }
 
 /// Harm: a crashed service blocks its group, because its stop fails without a process, and its status is then silent.
@@ -176,5 +278,26 @@ async fn unit_without_processes_may_be_active_after_its_stop_command_has_failed(
         }
         set_state("ActiveState=inactive").expect("a unit");
         assert_eq!(site.run(unit_request(OpAction::Stop, name)).await, OpOutcome::Ok, "{name}");
+    }
+}
+
+/// Harm: systemd kills a storage server whose stop has failed, and its volumes stay active. Or a crash blocks the failover.
+#[tokio::test]
+async fn unit_with_data_may_be_active_after_its_stop_has_failed() {
+    for (ending, has_stop_failed) in [
+        ("Result=timeout\nExecMainCode=2\nExecMainStatus=9", true),
+        ("Result=exit-code\nExecMainCode=2\nExecMainStatus=15", true),
+        ("Result=exit-code\nExecMainCode=1\nExecMainStatus=3", false),
+        ("Result=signal\nExecMainCode=2\nExecMainStatus=11", false),
+    ] {
+        for is_data in [false, true] {
+            let site = site_with_units(&[("store.service", "ActiveState=active\nSubState=running")]);
+            let request = |action| with_spec(unit_request(action, "systemd:store"), |it| it.is_declared_data = is_data);
+            assert_eq!(site.run(request(OpAction::Probe)).await, OpOutcome::Ok);
+            let state = format!("LoadState=loaded\nActiveState=failed\nActiveEnterTimestampMonotonic=1\n{ending}\n");
+            fs::write(site.file("store.service"), state).expect("a unit");
+            let outcome = site.run(request(OpAction::Stop)).await;
+            assert_eq!(outcome != OpOutcome::Ok, is_data && has_stop_failed, "{ending}: {outcome:?}");
+        }
     }
 }

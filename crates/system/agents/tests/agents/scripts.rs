@@ -234,7 +234,7 @@ esac"#;
     assert_eq!(stopped.outcome, OpOutcome::Ok);
     let remark = stopped.remark.expect("the escalation is reported");
     assert!(remark.contains("tried 4 times") && remark.contains("SIGTERM sent to sleep"), "{remark}");
-    assert_eq!(site.read_file("tries").lines().count(), 4, "a few tries, with pauses");
+    assert_eq!(site.read_file("tries").lines().count(), 5, "a few tries with pauses, and one after the signal");
     assert_eq!(site.processes(), []);
 }
 
@@ -299,7 +299,7 @@ async fn stop_kills_only_the_processes_of_the_same_resource() {
     }
     eventually("both run", || site.processes().iter().filter(|stat| stat.name == "sleep").count() == 2).await;
     let stop = with_timeout(heartbeat_request(OpAction::Stop, "twins", &["a"]), Duration::from_millis(500));
-    assert_eq!(site.run(stop).await, OpOutcome::Ok);
+    assert!(failure_message(site.run(stop).await).contains("they exited"));
     assert_eq!(site.processes().len(), 1, "the other resource is still running");
     assert!(procfs::find_by_environment(&["HEARTH_RESOURCE=twins::a".to_string()]).expect("/proc").is_empty());
 }

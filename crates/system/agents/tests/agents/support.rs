@@ -159,7 +159,7 @@ pub fn resource_spec(class: AgentClass, agent: &str, args: &[&str], kind: Resour
         agent: agent.to_string(),
         args: args.iter().map(|arg| arg.to_string()).collect(),
         kind,
-        exclusive_objects: BTreeSet::new(),
+        exclusive_objects: BTreeSet::from([name.clone()]),
         timeouts: OpTimeouts::default(),
         monitor: None,
         on_stop_fail: OnStopFail::Block,

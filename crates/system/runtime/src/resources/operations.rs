@@ -92,7 +92,9 @@ impl OperationRunner {
             if request.action == OpAction::Stop {
                 readiness.retest();
             }
-            if monitors.start_after(&request, &result.outcome) {
+            // The executor repeats the monitor of a broken script itself, so that it learns of the repair.
+            let is_broken = request.action == OpAction::Monitor && result.remark.is_some();
+            if !is_broken && monitors.start_after(&request, &result.outcome) {
                 to_loop.send_input(Input::Watched { resource: request.resource.id.clone() });
             }
             to_loop.send_input(Input::OpFinished(result));

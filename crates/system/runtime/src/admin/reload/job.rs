@@ -86,7 +86,7 @@ impl ReloadJob {
             ));
         }
 
-        let remedy = "correct the constraints, or use `hearth reload --force`";
+        let remedy = "correct the cause, or use `hearth reload --force`";
         refusals.extend(review.stranded_groups.iter().map(|clause| format!("{clause}; {remedy}")));
         refusals.extend(review.unstartable_resources.iter().map(|resource| {
             let reason = check.unready.get(resource.as_str()).map(|reason| format!("because {reason}"));

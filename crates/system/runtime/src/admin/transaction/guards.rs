@@ -43,7 +43,7 @@ pub(super) fn reject_risky_change(checks: &[(String, FileCheck)], is_rollback: b
     }
 
     if let Some((_, check)) = checks.first().filter(|(_, check)| !check.stranded.is_empty()) {
-        return refusal(check.stranded.join("\n"), "correct the constraints".to_owned());
+        return refusal(check.stranded.join("\n"), "correct the cause".to_owned());
     }
     if let Some((node, reason)) = checks.iter().find_map(|(node, check)| Some((node, check.broken_script.as_ref()?))) {
         return refusal(format!("an edited script fails on {node}: {reason}"), "correct the script".to_owned());

@@ -230,7 +230,7 @@ impl Monitors {
 
         let spec = &monitor.request.resource;
         let has_changed = match monitor.request.action {
-            OpAction::Monitor => result.outcome != OpOutcome::Ok,
+            OpAction::Monitor => result.outcome != OpOutcome::Ok || result.remark.is_some(),
             // The stop has already been confirmed, so a failed probe is not a change.
             _ => result.outcome == OpOutcome::Ok,
         };
