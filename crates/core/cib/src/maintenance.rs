@@ -198,7 +198,8 @@ impl ClusterState {
     }
 
     /// Returns the node that may start a group again despite its maintenance, because Hearth itself has stopped the group
-    /// there (R-TAKE-10). After a reboot or a restart of the daemon, it is unknown who stopped the group.
+    /// there (R-TAKE-10). After a reboot or a restart of the daemon, it is unknown who stopped the group. The
+    /// node itself leaves out the members that it did not find running.
     pub fn interrupted_owner(&self, group: &GroupId) -> Option<&NodeName> {
         let (name, incarnation) = self.maintenance.interrupted_groups.get(group)?;
         let is_same_daemon = self.nodes.get(name)?.incarnation == *incarnation;

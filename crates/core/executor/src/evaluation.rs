@@ -146,6 +146,7 @@ impl Executor {
     /// Updates the flags of a resource that follow from its intent.
     fn update_flags(&mut self, id: &ResourceId) {
         self.track_incoming_migration(id);
+        self.keep_stopped_in_maintenance(id);
         let Some(resource) = self.resources.get(id) else { return };
         let (intent, management) = (self.intent_of(resource), self.management_mode(resource));
         let is_stale = resource.has_outlived_predecessor && !self.has_no_predecessor(id);

@@ -143,6 +143,10 @@ pub(crate) struct LocalResource {
     #[serde(default)]
     #[serde(rename = "left_off")]
     pub stopped_in_maintenance: bool,
+    /// True if the resource was not found running before Hearth had to stop it in maintenance. Unlike
+    /// `stopped_in_maintenance`, this outlasts the loss of the assignment (R-TAKE-10).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub must_stay_stopped: bool,
     /// True if the resource has not been monitored since maintenance ended. If the first monitor finds it stopped, that
     /// does not count as a failure, because an operator may have stopped it.
     #[serde(default)]
@@ -242,6 +246,7 @@ impl LocalResource {
             announcement_count: 0,
             waiting_reason: None,
             stopped_in_maintenance: false,
+            must_stay_stopped: false,
             needs_monitor: false,
             is_failure_ignored: false,
             notification: None,
@@ -286,7 +291,7 @@ impl LocalResource {
     pub(crate) fn can_be_left_untouched(&self) -> bool {
         match self.state {
             ResourcePhase::Running | ResourcePhase::Missing | ResourcePhase::Dirty(DirtyReason::Failed) => {
-                self.op.as_ref().is_none_or(|op| op.action == OpAction::Monitor)
+                !self.is_changing_state()
             }
             ResourcePhase::Stopped => self.stopped_in_maintenance,
             ResourcePhase::Unknown | ResourcePhase::Dirty(_) => false,
@@ -344,6 +349,11 @@ impl LocalResource {
         }
     }
 
+    /// Returns true if a probe of the resource only decides whether it may start again in maintenance.
+    pub(crate) fn is_probed_before_stop(&self) -> bool {
+        self.must_stay_stopped && self.is_active()
+    }
+
     /// Returns true while a stopped resource is being probed again. It still counts as stopped.
     pub(crate) fn is_reprobing(&self) -> bool {
         self.state == ResourcePhase::Stopped && self.is_running_action(OpAction::Probe)
@@ -391,6 +401,8 @@ pub(crate) const STOP_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) const ADDRESS_STOP_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before a cancelled stop or probe is retried.
 pub(crate) const CANCEL_RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The longest time for which a probe delays a stop in maintenance. The lease may have ended.
+pub(crate) const PROBE_BEFORE_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The minimum interval between two repairs of an address (R-TAKE-7).
 pub(crate) const REPAIR_PERIOD: Duration = Duration::from_secs(1);
 /// The minimum interval between two restarts in place of a resource other than an address.

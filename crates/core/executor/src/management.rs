@@ -144,6 +144,39 @@ impl Executor {
             || self.management_mode(resource) == Management::Maintenance
     }
 
+    /// Probes a service that must stop in maintenance, because an operator may have stopped it already. It will be started
+    /// again only if it is found running (R-TAKE-10). Returns true if the stop must wait for that probe.
+    pub(crate) fn probe_before_stop(&mut self, id: &ResourceId, out: &mut Vec<ExecutorOutput>) -> bool {
+        let Some((resource, state)) = self.resources.get_mut(id).zip(self.cluster_state.as_ref()) else { return false };
+        let is_service = !resource.is_address() && !resource.spec.is_check();
+        if !is_service
+            || self.stop_everything
+            || state.maintenance_of(&resource.group).is_none()
+            || !core::mem::take(&mut resource.needs_monitor)
+        {
+            return false;
+        }
+
+        resource.must_stay_stopped = true;
+        let (is_running, spec) = (resource.state == ResourcePhase::Running, resource.active_spec());
+        if is_running {
+            self.issue_operation(id, OpAction::Probe, spec, out);
+        }
+        is_running
+    }
+
+    /// Keeps a resource stopped when its group returns in maintenance, unless Hearth had found it running.
+    pub(crate) fn keep_stopped_in_maintenance(&mut self, id: &ResourceId) {
+        let is_assigned = self.is_assigned_here(id);
+        let Some((resource, state)) = self.resources.get_mut(id).zip(self.cluster_state.as_ref()) else { return };
+        if state.maintenance_of(&resource.group).is_none() {
+            resource.must_stay_stopped &= !state.assignments.contains_key(&resource.group);
+        } else if resource.state == ResourcePhase::Stopped {
+            resource.must_stay_stopped |= resource.stopped_in_maintenance;
+            resource.stopped_in_maintenance |= resource.must_stay_stopped && is_assigned;
+        }
+    }
+
     /// Returns true if a resource is monitored although it is not acted on.
     pub(crate) fn is_only_monitored(&self, id: &ResourceId) -> bool {
         let is_unmanaged = |resource: &LocalResource| self.management_mode(resource) == Management::Unmanaged;

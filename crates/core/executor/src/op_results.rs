@@ -10,7 +10,7 @@ use hearth_types::{OnFail, OpAction, OpOutcome, OpResult, ResourceId, Timestamp}
 use crate::changes::is_same_definition;
 use crate::executor::emit_event;
 use crate::local::{
-    CANCEL_RETRY_DELAY, DirtyReason, EARLY_ANNOUNCE_PERIOD, REPAIR_PERIOD, ResourcePhase, RunningOp,
+    CANCEL_RETRY_DELAY, DirtyReason, EARLY_ANNOUNCE_PERIOD, LocalResource, REPAIR_PERIOD, ResourcePhase, RunningOp,
 };
 use crate::outbox::local_member;
 use crate::outcome::{failure_of, timeout_message};
@@ -39,6 +39,10 @@ impl Executor {
         }
 
         match op.action {
+            OpAction::Probe if self.resources.get(&id).is_some_and(LocalResource::is_probed_before_stop) => {
+                let is_running = result.outcome == OpOutcome::Ok && result.remark.is_none();
+                self.resources.entry(id.clone()).and_modify(|resource| resource.must_stay_stopped = !is_running);
+            }
             OpAction::Probe if result.outcome == OpOutcome::Ok && self.may_have_probed_removed_resource(&id) => {
                 self.on_probe_finished(now, &id, &op, OpOutcome::NotRunning, out);
             }

@@ -14,7 +14,9 @@ use hearth_types::{
 use crate::changes::changed_parameters;
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::executor::emit_event;
-use crate::local::{DirtyReason, LocalResource, OpDelay, Presumption, ResourcePhase, RunningOp};
+use crate::local::{
+    DirtyReason, LocalResource, OpDelay, PROBE_BEFORE_STOP_TIMEOUT, Presumption, ResourcePhase, RunningOp,
+};
 use crate::migration::MigrationRole;
 use crate::outbox::local_member;
 use crate::{Executor, ExecutorOutput, ExecutorTimer, ResourceEventKind};
@@ -119,6 +121,10 @@ impl Executor {
         {
             return false;
         }
+        if self.probe_before_stop(id, out) {
+            return false;
+        }
+        let Some(resource) = self.resources.get(id) else { return false };
         if !self.needs_urgent_stop(id)
             && (evaluation.probing || self.order_blocker(resource, Action::Stop, evaluation).is_some())
         {
@@ -381,6 +387,8 @@ impl Executor {
         if let Some(resource) = self.resources.get_mut(id) {
             let settings = resource.operation_settings(action);
             let timeout = settings.and_then(|settings| settings.timeout).unwrap_or(timeout);
+            let delays_stop = action == OpAction::Probe && resource.is_probed_before_stop();
+            let timeout = if delays_stop { timeout.min(PROBE_BEFORE_STOP_TIMEOUT) } else { timeout };
             let reloaded = resource.started_spec.as_ref().filter(|_| action == OpAction::Reload);
             let options = OpOptions {
                 variables: resource.operations.variables(settings),

@@ -10,6 +10,7 @@ mod checks;
 mod clone_notify;
 mod delays;
 mod failing;
+mod maintenance;
 mod migration;
 mod monitoring;
 mod on_fail;

@@ -286,6 +286,32 @@ fn a_group_that_stays_down_in_maintenance_is_blocked_on_every_node() {
     }
 }
 
+/// Harm: a service starts in the middle of an operator's work on it, when its node returns.
+#[test]
+fn a_service_that_was_stopped_by_hand_stays_stopped_in_maintenance() {
+    let interruptions =
+        [[Act::Freeze(A), Act::Thaw(A)], [Act::Kill(A), Act::Start(A)], [Act::PowerOff(A), Act::Start(A)]];
+    for (interruption, name) in interruptions.iter().flat_map(|acts| [(acts, None), (acts, Some(IP))]) {
+        let mut cluster = start_pair();
+        let maintenance =
+            |on| Request::Maintenance { on, name: name.map(Into::into), since: String::new(), since_ms: 0 };
+        cluster.request_and_wait(A, maintenance(true));
+        cluster.act(&Act::ResourceDies { node: A, resource: "web".into() });
+        let instance_count = |cluster: &TestCluster| cluster.nodes_running("web").len();
+        for (pause, [begin, end]) in [(ms(50), interruption), (ms(2000), &interruptions[0])] {
+            cluster.act(begin);
+            cluster.run(pause);
+            cluster.act(end);
+            cluster.run(ms(4000));
+            assert_eq!(instance_count(&cluster), 0, "{begin:?}\n{}", cluster.report());
+        }
+        assert!(!matches!(interruption[0], Act::Freeze(_)) || cluster.is_running(A, "db"), "{}", cluster.report());
+
+        cluster.request_and_wait(A, maintenance(false));
+        cluster.wait_for(ms(5000), "web runs", |cluster| instance_count(cluster) == 1);
+    }
+}
+
 /// Harm: a command kills a healthy database, and cannot start it elsewhere.
 #[test]
 fn a_group_with_a_broken_script_is_neither_stopped_nor_moved() {
