@@ -63,11 +63,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
-/// Runs the systemd generator. systemd calls it at boot and passes three output directories, of which the first is
-/// used.
+/// Runs the systemd generator. systemd calls it at boot and passes three output directories, of which the second
+/// takes precedence over the units of other generators.
 fn run_generator(directories: &[String]) -> ExitCode {
     let Some(directory) = directories.first() else { return ExitCode::from(3) };
-    match hearth_runtime::files::hold_back_units(Path::new("/etc/ha.d"), Path::new(directory)) {
+    let early_dir = Path::new(directories.get(1).unwrap_or(directory));
+    match hearth_runtime::files::hold_back_units(Path::new("/etc/ha.d"), Path::new(directory), early_dir) {
         Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("hearth-generator: {error}");

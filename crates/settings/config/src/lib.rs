@@ -33,6 +33,7 @@ mod named_scripts;
 mod node_lines;
 mod other_syntax;
 mod outage;
+mod outline;
 mod paths;
 mod pings;
 mod quotes;
@@ -70,6 +71,7 @@ pub use haresources::{
 };
 pub use interface_names::InterfaceNames;
 pub use node_lines::{HaCfChange, differing_directives};
+pub use outline::list_resources;
 pub use paths::{first_line_of_path, kept_paths};
 pub use reload::{changed_settings, node_list_refusal, reload_refusals};
 pub use secret::{

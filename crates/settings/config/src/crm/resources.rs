@@ -199,7 +199,7 @@ fn warn_unknown_nodes(model: &Model, nodes: NodeLists<'_>, report: &mut Report) 
 }
 
 /// Returns the name of the agent in haresources syntax.
-fn haresources_agent_name(agent: &Agent) -> String {
+pub(crate) fn haresources_agent_name(agent: &Agent) -> String {
     match agent.class.as_str() {
         "ocf" => format!("ocf:{}:{}", agent.provider, agent.name),
         "systemd" => format!("systemd:{}", agent.name),

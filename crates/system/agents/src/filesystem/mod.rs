@@ -22,6 +22,8 @@ mod umount;
 
 pub(crate) use readiness::test_mount;
 pub use records::set_run_dir;
+pub use source::parse_tag;
+pub use table::unescape;
 
 use crate::cancel::Cancel;
 use crate::operation::format_duration;

@@ -221,7 +221,7 @@ async fn blkid(args: &[&str]) -> Result<Option<String>> {
 
 /// Parses a tag, written as `LABEL=data` or as an option of mount(8): `-Ldata`, `-U uuid`, `--label=data`, `--uuid
 /// uuid`.
-fn parse_tag(device: &str) -> Option<(&str, &str)> {
+pub fn parse_tag(device: &str) -> Option<(&str, &str)> {
     let options = [
         ("-L", "LABEL"),
         ("--label=", "LABEL"),

@@ -105,7 +105,7 @@ pub(super) fn parse_device_number(text: &str) -> Option<u64> {
 }
 
 /// Decodes the kernel's octal escapes, such as `\040` for a space.
-pub(super) fn unescape(text: &str) -> String {
+pub fn unescape(text: &str) -> String {
     let bytes = text.as_bytes();
     let mut unescaped = Vec::with_capacity(bytes.len());
     let mut index = 0;

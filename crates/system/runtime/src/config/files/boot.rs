@@ -21,21 +21,28 @@ const ALL_RELEASED: &str = "all";
 
 /// Writes drop-ins below `output_dir` for the enabled units that the files in `config_dir` name, if hearthd itself is
 /// enabled. Returns the names of those units. Resolves no names and validates nothing, because neither the network nor
-/// the log is available yet.
+/// the log is available yet. The units that hold back file systems go to `early_dir`.
 ///
 /// # Errors
 /// Fails if the files cannot be read or the drop-ins cannot be written.
-pub fn hold_back_units(config_dir: &Path, output_dir: &Path) -> io::Result<Vec<String>> {
-    hold_back_units_on(&HostFiles::local(), config_dir, output_dir)
+pub fn hold_back_units(config_dir: &Path, output_dir: &Path, early_dir: &Path) -> io::Result<Vec<String>> {
+    hold_back_units_on(&HostFiles::local(), config_dir, output_dir, early_dir)
 }
 
-fn hold_back_units_on(host: &HostFiles, config_dir: &Path, output_dir: &Path) -> io::Result<Vec<String>> {
+fn hold_back_units_on(
+    host: &HostFiles,
+    config_dir: &Path,
+    output_dir: &Path,
+    early_dir: &Path,
+) -> io::Result<Vec<String>> {
     // Generators also run at each `systemctl daemon-reload`.
     let is_released = host.root.join("run").join(RELEASED_UNITS).join(ALL_RELEASED).exists();
     let mut held = BTreeMap::new();
-    if !is_released && host.boot_disable_command("hearthd").is_some() {
-        for file in ["haresources", "resources.crm"] {
-            let text = super::read_text(&config_dir.join(file))?.unwrap_or_default();
+    if host.boot_disable_command("hearthd").is_some() {
+        let read = |file| super::read_text(&config_dir.join(file)).map(Option::unwrap_or_default);
+        let (haresources, crm) = (read("haresources")?, read("resources.crm")?);
+        host.hold_back_mounts(&hearth_config::list_resources(&haresources, &crm), early_dir)?;
+        for text in [haresources, crm].iter().filter(|_| !is_released) {
             for unit in text.lines().flat_map(agent_candidates).flat_map(|agent| host.enabled_units(agent)) {
                 held.extend(host.hold_back_conditions(&unit));
             }
@@ -141,7 +148,7 @@ mod tests {
         let links: Vec<String> = enabled.iter().map(|unit| format!("{WANTS_DIR}/{unit}")).collect();
         let links: Vec<(&str, &str)> = links.iter().map(|link| (link.as_str(), "/dev/null")).collect();
         let (root, host) = fake_host(files, &links);
-        let held = hold_back_units_on(&host, &root.path().join("ha.d"), &root.path().join("out")).unwrap();
+        let held = hold_back_units_on(&host, &root.path().join("ha.d"), &root.path().join("out"), root.path()).unwrap();
         (root, held)
     }
 

@@ -4,6 +4,7 @@ mod agents;
 mod boot;
 mod catalog;
 mod environment;
+mod fstab;
 mod render;
 mod replacement;
 mod survey;

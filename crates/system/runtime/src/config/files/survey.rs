@@ -105,38 +105,6 @@ impl HostFiles {
         warnings
     }
 
-    /// Warns about cluster file systems that fstab mounts at boot, which would bypass R-TAKE-3.
-    fn check_mounts(&self, sources: &Sources, config: &Config) -> Vec<Diagnostic> {
-        let table = self.read_or_empty("etc/fstab");
-        let lines = table.lines().filter(|line| !line.trim_start().starts_with('#'));
-        let entries: Vec<Vec<&str>> = lines.map(|line| line.split_whitespace().collect()).collect();
-
-        let is_mounted_at_boot = |device: &str, directory: &str| {
-            entries.iter().any(|entry| match entry[..] {
-                [source, mount_point, _, options, ..] => {
-                    let is_same =
-                        source == device || mount_point.trim_end_matches('/') == directory.trim_end_matches('/');
-                    is_same && !options.split(',').any(|option| option == "noauto")
-                }
-                _ => false,
-            })
-        };
-
-        let mounted = all_resources(config).filter_map(|resource| match &resource.kind {
-            ResourceKind::Filesystem { device, directory, .. } if is_mounted_at_boot(device, directory) => {
-                Some((resource, directory))
-            }
-            _ => None,
-        });
-        let to_warning = |(resource, directory): (&ResourceSpec, &String)| {
-            let title = format!("/etc/fstab mounts {directory} at boot, even if another node owns its group");
-            let help = "add `noauto` to its options in /etc/fstab on every node".to_owned();
-            let (file, span) = hearth_config::locate_resource(sources, resource);
-            warning("mounted-at-boot", file, span, title, help)
-        };
-        mounted.map(to_warning).collect()
-    }
-
     /// Warns about ping nodes that /etc/hosts identifies as cluster nodes. ha.cf alone does not reveal this unless a
     /// line names their addresses.
     fn check_ping_nodes(&self, config: &Config) -> Vec<Diagnostic> {
