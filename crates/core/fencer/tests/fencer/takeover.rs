@@ -4,6 +4,7 @@ use crate::table::{compare, decisions, flag, input};
 use hearth_fencer::{
     BlockedResources, ClusterSize, DiskLock, HostProbe, LocalFault, PeerEvidence, PermitEvidence, PingResult,
     PolicyMismatch, SignOfLife, TakeoverDecision, TakeoverPolicy, TakeoverSituation, WaitReason, decide_takeover,
+    releases_data,
 };
 use hearth_types::{PermitKind, Timestamp};
 
@@ -20,6 +21,7 @@ const MANUAL_POLICY: TakeoverPolicy = TakeoverPolicy {
     tiebreaker_ping: false,
     tiebreaker_disk: false,
     allows_unfenced: false,
+    allows_unfenced_data: false,
     allows_minority: false,
 };
 /// The takeover policies to test. Some also enable a weaker protection, to show that the decision never falls back to
@@ -60,6 +62,9 @@ const SIGNS_OF_LIFE: [(&str, Option<SignOfLife>); 4] = [
     ("one-way", Some(SignOfLife::OneWayHeartbeat)),
     ("indirect", Some(SignOfLife::Indirect)),
 ];
+/// The values of `is_fenced` and `is_fence_simulated`.
+const FENCE_RESULTS: [(&str, (bool, bool)); 3] =
+    [("no", (false, false)), ("simulated", (true, true)), ("yes", (true, false))];
 const PING_RESULTS: [(&str, PingResult); 3] = [
     ("minority", PingResult::Minority),
     ("new majority", PingResult::Majority { stable_at: PINGS_STABLE_AT }),
@@ -87,13 +92,15 @@ fn decision_inputs(indices: &[usize]) -> (TakeoverPolicy, TakeoverSituation, Pee
     let &[released, fault, sign, lost, size, fenced, rules, situation, policy, pings, host, lock] = indices else {
         unreachable!("twelve inputs")
     };
+    let (is_fenced, is_fence_simulated) = FENCE_RESULTS[fenced].1;
     let peer = PeerEvidence {
         local_fault: LOCAL_FAULTS[fault].1,
         cluster_size: CLUSTER_SIZES[size].1,
         has_resigned: released == 1,
         sign_of_life: SIGNS_OF_LIFE[sign].1,
         lost_at: if lost == 1 { NOW } else { PEER_LOST_AT },
-        is_fenced: fenced == 1,
+        is_fenced,
+        is_fence_simulated,
         policy_mismatch: (rules == 1).then_some(PolicyMismatch::OtherConfiguration),
         pings: PING_RESULTS[pings].1,
         host_probe: HOST_PROBES[host].1,
@@ -118,9 +125,14 @@ fn assert_takeover_rule(
         TakeoverDecision::Fence => same_rules && policy.has_fencing,
         TakeoverDecision::KeepPermit => same_rules && situation == TakeoverSituation::Reboot,
         TakeoverDecision::Permit { evidence: PermitEvidence::Released, .. } => peer.has_resigned,
-        TakeoverDecision::Permit { evidence: PermitEvidence::Fenced, .. } => is_lost && peer.is_fenced,
+        TakeoverDecision::Permit { evidence: PermitEvidence::Fenced, .. } => {
+            is_lost && peer.is_fenced && !peer.is_fence_simulated
+        }
         TakeoverDecision::Permit { evidence: PermitEvidence::Expired, .. } => {
             same_rules && !policy.has_fencing && peer.disk_lock.is_some_and(|lock| lock.lease_expires_at <= NOW)
+        }
+        TakeoverDecision::Permit { evidence: PermitEvidence::Assumed, kind, .. } if peer.is_fenced => {
+            is_lost && peer.is_fence_simulated && kind == PermitKind::Unfenced
         }
         TakeoverDecision::Permit { evidence: PermitEvidence::Assumed, .. } if size != ClusterSize::Pair => {
             let is_configured = match size {
@@ -139,6 +151,14 @@ fn assert_takeover_rule(
         }
     };
     assert!(holds, "{decision:?} for {policy:?}, {situation:?}, {peer:?}");
+
+    // None of the policies has the operator's consent, so data needs proof (R-TAKE-20).
+    if let TakeoverDecision::Permit { kind, .. } = decision {
+        let has_proof = peer.has_resigned
+            || (peer.is_fenced && !peer.is_fence_simulated)
+            || (policy.tiebreaker_disk && peer.disk_lock.is_some_and(|lock| lock.reset_at.is_some()));
+        assert!(has_proof || !releases_data(policy, kind, false), "{kind} releases data for {policy:?}, {peer:?}");
+    }
 }
 
 fn describe_decision(decision: TakeoverDecision) -> String {
@@ -175,7 +195,7 @@ fn describe_decision(decision: TakeoverDecision) -> String {
 }
 
 /// Checks the takeover decision for every combination of inputs. A node continues alone only with evidence that its
-/// peer runs no resources (R-PAIR-1, R-MEM-6, R-MEM-7, R-LEDGER-4).
+/// peer runs no resources (R-PAIR-1, R-MEM-6, R-MEM-7, R-LEDGER-4, R-TAKE-20).
 #[test]
 fn only_evidence_lets_a_node_continue_alone() {
     let inputs = [
@@ -184,7 +204,7 @@ fn only_evidence_lets_a_node_continue_alone() {
         input("sign of life", &value_names(&SIGNS_OF_LIFE)),
         flag("lost"),
         input("nodes", &value_names(&CLUSTER_SIZES)),
-        flag("fenced"),
+        input("fenced", &value_names(&FENCE_RESULTS)),
         flag("other rules"),
         input("situation", &value_names(&SITUATIONS)),
         input("policy", &value_names(&POLICIES)),
@@ -201,6 +221,66 @@ fn only_evidence_lets_a_node_continue_alone() {
     });
 
     let head = "Whether a node may continue without its peer (protocol section 5): every input of `fencer::decide_takeover`.\n\
-                The columns are the fields of `PeerEvidence` in crates/core/fencer/src/evidence.rs. lost: silent for deadtime.";
+                The columns are the fields of `PeerEvidence` in crates/core/fencer/src/evidence.rs. lost: silent for deadtime.\n\
+                simulated: only the device `null` has confirmed the fence.";
     compare("takeover.txt", head, &text);
+}
+
+/// Checks every permit under every policy (R-TAKE-20, R-MEM-12).
+#[test]
+fn data_fails_over_only_on_proof_or_with_consent_on_an_up_to_date_node() {
+    // The columns are: without consent, with consent, and with consent on a node that has missed writes.
+    let expectations = [
+        (PermitKind::Fenced, [true, true, true]),
+        (PermitKind::Resigned, [true, true, true]),
+        (PermitKind::Watchdog, [true, true, true]),
+        (PermitKind::Tiebreaker, [false, true, false]),
+        (PermitKind::Unfenced, [false, true, false]),
+    ];
+
+    for (name, policy) in POLICIES {
+        let consenting = TakeoverPolicy { allows_unfenced_data: true, ..policy };
+        for (permit, expected) in expectations {
+            let actual = [(policy, false), (consenting, false), (consenting, true)]
+                .map(|(policy, has_missed_writes)| releases_data(policy, permit, has_missed_writes));
+            assert_eq!(actual, expected, "{name}, {permit}");
+            assert_eq!(releases_data(policy, permit, true), expected[0], "{name}, {permit}, missed writes");
+        }
+    }
+}
+
+/// The consent concerns only data. It must neither delay a virtual IP nor weaken a configured protection (R-TAKE-20).
+#[test]
+fn the_consent_for_data_changes_no_permit() {
+    for (name, policy) in POLICIES {
+        let consenting = TakeoverPolicy { allows_unfenced_data: true, ..policy };
+        for ((_, situation), (_, size)) in SITUATIONS.into_iter().flat_map(|it| CLUSTER_SIZES.map(|size| (it, size))) {
+            let peer = PeerEvidence::after_silence(size);
+            let [without, with] = [policy, consenting].map(|policy| decide_takeover(policy, situation, &peer, NOW));
+            assert_eq!(with, without, "{name}, {situation:?}, {size:?}");
+        }
+    }
+}
+
+/// The device `null` is flagged as simulated while its command is still running. That alone is no evidence (R-PAIR-1).
+#[test]
+fn an_unconfirmed_simulated_fence_grants_no_permit() {
+    let policy = TakeoverPolicy { has_fencing: true, ..MANUAL_POLICY };
+    let peer = PeerEvidence { is_fence_simulated: true, ..PeerEvidence::after_silence(ClusterSize::Pair) };
+    assert_eq!(decide_takeover(policy, TakeoverSituation::Survivor, &peer, NOW), TakeoverDecision::Fence);
+}
+
+/// The peer may have taken over after an operator confirmed that this node was off (R-MEM-12).
+#[test]
+fn a_rebooted_node_does_not_resume_while_its_peer_may_be_on() {
+    let policy = TakeoverPolicy { has_fencing: true, ..MANUAL_POLICY };
+    let decide = |peer: PeerEvidence| decide_takeover(policy, TakeoverSituation::Reboot, &peer, NOW);
+    let silent = PeerEvidence::after_silence(ClusterSize::Pair);
+    let unknown = PeerEvidence { policy_mismatch: Some(PolicyMismatch::PowerUnknown), ..silent };
+
+    assert_eq!(decide(silent), TakeoverDecision::KeepPermit);
+    let reason = WaitReason::OtherRules(PolicyMismatch::PowerUnknown);
+    assert_eq!(decide(unknown), TakeoverDecision::Wait { reason, until: None });
+    let confirmed = decide(PeerEvidence { is_fenced: true, ..unknown });
+    assert!(matches!(confirmed, TakeoverDecision::Permit { kind: PermitKind::Fenced, .. }), "{confirmed:?}");
 }
