@@ -77,11 +77,26 @@ fn check_pair_model(threads: usize) -> bool {
     }
 
     println!("\nWith a documented exception, or without a safeguard, the shortest trace to a violation:");
-    for world in pair::exception_searches().into_iter().chain(pair::safeguard_searches()) {
+    for world in pair::exception_searches()
+        .into_iter()
+        .chain(pair::safeguard_searches())
+        .chain(pair::data_and_network_violations())
+    {
         let name = world.name.clone();
         let violation = world.search(1).violation;
         println!("  {name}:\n      {}", violation.as_deref().unwrap_or("NO VIOLATION"));
         passed &= violation.is_some();
+    }
+
+    println!("\nOpen defects of the product's rules:");
+    for world in pair::open_defect_searches() {
+        let name = world.name.clone();
+        let violation = world.search(1).violation;
+        println!(
+            "  {name}:\n      {}",
+            violation.as_ref().map_or("holds".to_owned(), |trace| format!("VIOLATED by {trace}"))
+        );
+        passed &= violation.is_none();
     }
     passed
 }

@@ -168,6 +168,7 @@ impl SurvivorModel {
             tiebreaker_disk: false,
             // This option must not help a minority.
             allows_unfenced: true,
+            allows_unfenced_data: false,
             allows_minority: self.allows_minority,
         };
         let decision = decide_takeover(policy, TakeoverSituation::Survivor, &evidence, Timestamp::ZERO);

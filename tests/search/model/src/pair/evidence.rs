@@ -1,12 +1,12 @@
-//! Translates the model's state into the inputs of the product's `decide_takeover` and `FenceTimeSlots`.
+//! Translates the model's state into the inputs of the product's `decide_takeover`, `releases_data` and `FenceTimeSlots`.
 
 use super::state::{PairState, RunState, SavedState};
-use super::world::{DEADTIME_TICKS, LEASE_TICKS, PairModel, Protection, WATCHDOG_TICKS};
+use super::world::{DEADTIME_TICKS, LEASE_TICKS, MissingRule, PairModel, Protection, Safeguard, WATCHDOG_TICKS};
 use hearth_fencer::{
     ClusterSize, DiskLock, FenceTimeSlots, HostProbe, LocalFault, PeerEvidence, PingResult, PolicyMismatch,
-    TakeoverDecision, TakeoverPolicy, TakeoverSituation, TimeSlotInputs, decide_takeover,
+    TakeoverDecision, TakeoverPolicy, TakeoverSituation, TimeSlotInputs, decide_takeover, releases_data,
 };
-use hearth_types::Timestamp;
+use hearth_types::{PermitKind, Timestamp};
 use std::time::Duration;
 
 /// The current time. The state holds only ages, so any time that is later than all of them will do.
@@ -39,21 +39,47 @@ pub fn takeover_situation(state: &PairState, node: usize) -> Option<TakeoverSitu
 impl PairModel {
     /// Returns the product's takeover decision for `node`, or `None` if the node has nothing to decide.
     pub(super) fn takeover_decision(&self, state: &PairState, node: usize) -> Option<TakeoverDecision> {
-        let policy = TakeoverPolicy {
-            has_fencing: self.protection == Protection::Fencing,
+        Some(decide_takeover(self.policy(), takeover_situation(state, node)?, &self.evidence(state, node), NOW))
+    }
+
+    /// Returns true if `node` regards the data as unused on its peer once it has continued with `permit`.
+    pub(super) fn clears_data(&self, state: &PairState, node: usize, permit: PermitKind) -> bool {
+        let local = &state.nodes[node];
+        let trusts_state = local.daemon.is_confirmed
+            || local.daemon.has_inherited_resource
+            || !self.enforces(Safeguard::BootedNodeDoubtsState);
+        let is_unflagged = match local.saved {
+            // A node that resumes its own epoch changes no flag, whatever its permit is.
+            SavedState::Alone { is_peer_cleared, has_seen_peer: false } if !local.daemon.is_confirmed => {
+                return is_peer_cleared;
+            }
+            SavedState::Alone { is_peer_cleared, .. } => is_peer_cleared,
+            SavedState::Paired(Some(owner)) => owner == node,
+            SavedState::Paired(None) => !self.assumes(MissingRule::UnassignedDataWaits),
+            SavedState::Empty => false,
+        };
+        // Missed writes only withdraw the consent, and no search for two owners of data has the consent.
+        let is_released = releases_data(self.policy(), permit, false) || !self.enforces(Safeguard::DataNeedsProof);
+        is_released || (is_unflagged && trusts_state)
+    }
+
+    fn policy(&self) -> TakeoverPolicy {
+        TakeoverPolicy {
+            has_fencing: self.has_fence_device(),
             tiebreaker_ping: self.protection == Protection::Ping,
             tiebreaker_disk: self.uses_disk_lock(),
             allows_unfenced: self.protection != Protection::Manual,
+            allows_unfenced_data: self.has_consent,
             allows_minority: false,
-        };
-        Some(decide_takeover(policy, takeover_situation(state, node)?, &self.evidence(state, node), NOW))
+        }
     }
 
     fn evidence(&self, state: &PairState, node: usize) -> PeerEvidence {
         let daemon = &state.nodes[node].daemon;
         let has_watchdog = self.protection == Protection::DiskLockAndWatchdog;
+        let isolation = self.suspects_own_network(&state.nodes[node]).then_some(LocalFault::Isolated);
         PeerEvidence {
-            local_fault: daemon.is_listening.then_some(LocalFault::Listening),
+            local_fault: daemon.is_listening.then_some(LocalFault::Listening).or(isolation),
             cluster_size: ClusterSize::Pair,
             has_resigned: daemon.peer_has_released,
             // A heartbeat moves `lost_at`, and so does a probe reply while the cable is dark. Other signs of life can
@@ -66,6 +92,7 @@ impl PairModel {
             },
             lost_at: end_of_wait(DEADTIME_TICKS + self.extra_wait(), daemon.peer_silence),
             is_fenced: daemon.peer_is_fenced,
+            is_fence_simulated: daemon.is_fence_simulated,
             policy_mismatch: daemon.has_seen_peer_epoch.then_some(PolicyMismatch::NeedsNoLock),
             pings: daemon
                 .tiebreaker_won_for

@@ -1,5 +1,6 @@
 //! The state of two nodes. Every counter is bounded, so there are finitely many states.
 
+use super::third_machine::ProbeHistory;
 use super::world::ResourceKind;
 
 /// Whether a node and its daemon are running.
@@ -38,7 +39,13 @@ pub enum Network {
     /// Only this node receives heartbeats.
     OneWay(usize),
     NoCarrier(usize),
-    DeadUplink(usize),
+    /// The node's switch port has a link, but forwards nothing.
+    SilentPort(usize),
+    /// A port that was silent for at least a lease, or since a boot, forwards again,
+    /// and the third machine's reply arrives before any heartbeat.
+    PortOpening,
+    /// The heartbeats arrive, but this node receives no reply from the third machine.
+    LostProbe(usize),
     /// The direct cable that carries the heartbeats has no carrier at either end. The service network works.
     DarkCable,
 }
@@ -66,12 +73,22 @@ pub struct DaemonMemory {
     pub host_reply_ticks: u8,
     pub peer_has_released: bool,
     pub peer_is_fenced: bool,
+    /// True if only the device `null` has confirmed that the peer is off.
+    pub is_fence_simulated: bool,
     /// True if the fence device has reported the peer as off since the peer's last packet.
     pub peer_is_reported_off: bool,
     /// True if the daemon's last fence command has failed.
     pub is_retrying: bool,
     /// The ticks for which the tiebreaker has favoured this node.
     pub tiebreaker_won_for: Option<u8>,
+    /// True if the daemon found the resource running when it started, and the peer has not confirmed its state since.
+    pub has_inherited_resource: bool,
+    /// True if the daemon has received nothing for the first minute after its start, or has found another group running.
+    pub has_waited_for_network: bool,
+    /// True if an operator has confirmed that the peer is off while this node reached no machine.
+    pub is_isolation_overruled: bool,
+    /// True while the node has booted and may not start data, because it could have missed a running peer.
+    pub blocks_data: bool,
 }
 
 /// A command to switch the peer off. The device carries it out even if its sender is gone.
@@ -105,6 +122,10 @@ pub struct Node {
     /// True if the node may fence its peer. The node loses this permission when it reboots (R-PAIR-3).
     pub may_fence: bool,
     pub fence_command: Option<FenceCommand>,
+    pub probes: ProbeHistory,
+    /// True if the third machine has answered this node since its boot, and was up when the node's port last worked.
+    /// Only the checker reads this field.
+    pub knew_third_machine: bool,
 }
 
 /// The state of both nodes and of the shared disk.
@@ -113,16 +134,23 @@ pub struct PairState {
     pub nodes: [Node; 2],
     /// The holder of the disk lock.
     pub lock_holder: Option<usize>,
-    /// With `tiebreaker ping`, the node that has lost the ping nodes since the last contact.
-    pub node_without_ping: Option<usize>,
+    /// The node that has been cut off from the third machine since the last contact. It is recorded only in searches
+    /// that exclude splits.
+    pub cut_off_node: Option<usize>,
+    /// The network of the last tick, if a later step or the property depends on it.
+    pub last_network: Network,
+    pub is_third_machine_down: bool,
 }
 
 impl Node {
     /// Returns true if the resource is in use on this node.
     pub fn serves(&self, resource: ResourceKind) -> bool {
-        self.is_resource_running
-            && self.power != RunState::GuestPaused
-            && (resource == ResourceKind::FileSystem || self.lease > 0)
+        let outlasts_lease = match resource {
+            ResourceKind::Address => false,
+            ResourceKind::Service => self.power != RunState::Running,
+            ResourceKind::FileSystem | ResourceKind::Data => true,
+        };
+        self.is_resource_running && self.power != RunState::GuestPaused && (outlasts_lease || self.lease > 0)
     }
 
     pub fn is_alone(&self) -> bool {
@@ -151,13 +179,24 @@ impl PairState {
 
     /// Returns two new nodes that are off.
     pub fn both_off() -> PairState {
-        PairState { nodes: [Node::default(); 2], lock_holder: None, node_without_ping: None }
+        PairState {
+            nodes: [Node::default(); 2],
+            lock_holder: None,
+            cut_off_node: None,
+            last_network: Network::Up,
+            is_third_machine_down: false,
+        }
     }
 
     /// Returns true if the peer's heartbeats reach `node`.
     pub fn receives_heartbeats(&self, network: Network, node: usize) -> bool {
-        let is_open = network == Network::Up || network == Network::OneWay(node);
+        let is_open = matches!(network, Network::Up | Network::LostProbe(_)) || network == Network::OneWay(node);
         is_open && self.nodes[1 - node].power == RunState::Running
+    }
+
+    /// Returns true if the third machine is up, and the port of `node` forwards packets.
+    pub fn reaches_third_machine(&self, network: Network, node: usize) -> bool {
+        !self.is_third_machine_down && ![Network::NoCarrier(node), Network::SilentPort(node)].contains(&network)
     }
 
     /// Returns true if each daemon receives the other's heartbeats.

@@ -1,7 +1,8 @@
 //! The steps between two ticks: faults, and the actions of daemons, fence devices and operators.
 
-use super::state::{FenceCommand, Network, PairState, RunState, SavedState};
-use super::world::{Fault, PairModel, Protection, ResourceKind, Safeguard, SafetyProperty};
+use super::state::{FenceCommand, Network, Node, PairState, RunState, SavedState};
+use super::third_machine::{ProbeHistory, Reach};
+use super::world::{Fault, MissingRule, PairModel, Protection, ResourceKind, Safeguard, SafetyProperty, ThirdMachine};
 use hearth_fencer::{BlockedResources, PermitEvidence, TakeoverDecision};
 
 /// One transition of the two-node model. A `usize` field is the index of the node that acts or is affected.
@@ -12,6 +13,7 @@ pub enum Step {
     MissLastHeartbeat(usize),
     PowerLoss(usize),
     DaemonCrash(usize),
+    RestartWithOtherGroup(usize),
     Freeze(usize),
     GuestPause(usize),
     /// The node boots, or its daemon starts or resumes.
@@ -20,6 +22,10 @@ pub enum Step {
     Restore(usize, SavedState),
     /// An operator tells the node that its peer is off.
     ConfirmOff(usize),
+    ThirdMachineFails,
+    ThirdMachineRecovers,
+    /// A minute has passed since the node's daemon started.
+    NetworkWaitEnds(usize),
     /// The nodes form an epoch of two.
     Join,
     /// The resource is assigned to a node, or to none after its stop.
@@ -52,10 +58,16 @@ impl PairModel {
         let has_owner = state.nodes.iter().any(|node| node.power == RunState::Running && node.serves(self.resource));
         let pulled_cable = if has_owner { Fault::PulledCable } else { Fault::PulledCableWithoutOwner };
         add(can_tick && self.allows_fault(pulled_cable), Step::Tick(Network::DarkCable));
+        let was_cut_off = |node: usize| matches!(self.reach(&state.nodes[node]), Reach::Lost | Reach::NotYet);
+        let can_open = matches!(state.last_network, Network::SilentPort(node) if was_cut_off(node));
+        add(can_tick && can_open, Step::Tick(Network::PortOpening));
+        let change = if state.is_third_machine_down { Step::ThirdMachineRecovers } else { Step::ThirdMachineFails };
+        add(self.third_machine == ThirdMachine::Failing, change);
 
         let is_up_to_date =
             state.nodes.iter().all(|node| node.daemon.peer_silence == 0 && node.daemon.since_contact == 0);
-        let is_in_contact = state.is_connected(Network::Up) && is_up_to_date;
+        let has_network = state.nodes.iter().all(|node| self.reach(node) == Reach::Unsuspected);
+        let is_in_contact = state.is_connected(Network::Up) && is_up_to_date && has_network;
         // The loser of a split stops before it rejoins (R-LEDGER-6).
         add(
             is_in_contact && !state.is_paired() && !state.nodes.iter().all(|node| node.is_resource_running),
@@ -78,37 +90,50 @@ impl PairModel {
     fn fault_steps(&self, state: &PairState, node: usize, add: &mut impl FnMut(bool, Step)) {
         let (local, peer) = (&state.nodes[node], &state.nodes[1 - node]);
         let (is_off, is_running) = (local.power == RunState::Off, local.power == RunState::Running);
-        let uplink = if local.is_alone() { Fault::DeadUplinkWhileAlone } else { Fault::DeadUplink };
-        let confirmation = if peer.is_alone() { Fault::ConfirmOffLastOwner } else { Fault::ConfirmOff };
         let alone = SavedState::Alone { has_seen_peer: false, is_peer_cleared: true };
+        let would_resume = if self.resource == ResourceKind::Data { peer.saved == alone } else { peer.is_alone() };
+        let confirmation = if would_resume { Fault::ConfirmOffLastOwner } else { Fault::ConfirmOff };
+        let is_reachable = self.reach(local) == Reach::Unsuspected;
+        let can_confirm = is_running
+            && peer.power == RunState::Off
+            && (is_reachable || self.allows_fault(Fault::ConfirmOffWhileCutOff));
         let can_tick = self.can_tick(state);
-        // If the nodes reach the ping nodes alternately and never reach each other, that is a split, which is a
+        // If both nodes keep reaching the third machine and never reach each other, that is a split, which is a
         // separate fault.
-        let can_cut = can_tick && state.node_without_ping != Some(1 - node);
+        let can_cut = can_tick && state.cut_off_node != Some(1 - node) && state.last_network != Network::PortOpening;
+        let has_received_nothing = self.reach(local) == Reach::NotYet;
+        let has_other_group = is_running && local.lease > 0;
+        let can_lose_probe = state.is_connected(Network::Up) && local.probes.reply_lag == Some(0);
 
         let faults = [
             (Fault::Split, can_tick, Step::Tick(Network::OneWay(node))),
             (Fault::CarrierLoss, can_cut, Step::Tick(Network::NoCarrier(node))),
-            (uplink, can_cut, Step::Tick(Network::DeadUplink(node))),
+            (Fault::SilentPort, can_cut, Step::Tick(Network::SilentPort(node))),
+            (Fault::SilentPortAtBoot, can_cut && has_received_nothing, Step::Tick(Network::SilentPort(node))),
+            (Fault::LongSilenceAtBoot, is_running && self.awaits_network(local), Step::NetworkWaitEnds(node)),
+            (Fault::LostProbe, can_tick && can_lose_probe, Step::Tick(Network::LostProbe(node))),
             (Fault::PowerLoss, true, Step::PowerLoss(node)),
             (Fault::DaemonCrash, is_running, Step::DaemonCrash(node)),
+            (Fault::RestartWithOtherGroup, has_other_group && has_received_nothing, Step::RestartWithOtherGroup(node)),
             (Fault::Freeze, is_running, Step::Freeze(node)),
             (Fault::GuestPause, is_running, Step::GuestPause(node)),
             (Fault::LostState, is_off, Step::Restore(node, SavedState::Empty)),
             (Fault::RestoredState, is_off, Step::Restore(node, SavedState::Paired(Some(node)))),
             (Fault::RestoredState, is_off, Step::Restore(node, SavedState::Paired(Some(1 - node)))),
             (Fault::RestoredAloneState, is_off, Step::Restore(node, alone)),
-            (confirmation, is_running && peer.power == RunState::Off, Step::ConfirmOff(node)),
+            (confirmation, can_confirm, Step::ConfirmOff(node)),
             (Fault::LyingDevice, local.fence_command.is_some(), Step::FenceLies(node)),
         ];
         for (fault, is_possible, step) in faults {
-            add(is_possible && self.allows_fault(fault), step);
+            let is_spared = node == 1 && self.observes_one_node() && fault != Fault::PowerLoss;
+            add(is_possible && self.allows_fault(fault) && !is_spared, step);
         }
 
         let has_just_met = state.nodes.iter().all(|node| node.daemon.has_had_contact && node.daemon.since_contact == 0);
         add(has_just_met, Step::MissLastHeartbeat(node));
         add(!is_running, Step::Run(node));
-        add(local.fence_command.is_some(), Step::FenceSucceeds(node));
+        let is_null = self.protection == Protection::NullDevice;
+        add(local.fence_command.is_some(), if is_null { Step::FenceLies(node) } else { Step::FenceSucceeds(node) });
         add(local.fence_command.is_some(), Step::FenceFails(node));
     }
 
@@ -121,14 +146,10 @@ impl PairModel {
         let is_assigned = local.saved == SavedState::Paired(Some(node))
             || matches!(local.saved, SavedState::Alone { is_peer_cleared: true, .. });
         let may_start = is_assigned && local.lease > 0 && local.daemon.is_confirmed && !local.daemon.is_listening;
-        add(may_start, Step::Start(node));
+        add(may_start && !local.daemon.blocks_data, Step::Start(node));
         add(true, Step::Stop(node));
 
-        let is_cut_off = state.node_without_ping == Some(node) && !self.allows_fault(Fault::DeadUplinkWhileAlone);
         match self.takeover_decision(state, node) {
-            // Continuing alone without an uplink is the same exception as losing the uplink afterwards.
-            Some(TakeoverDecision::Permit { evidence: PermitEvidence::Released | PermitEvidence::Fenced, .. })
-                if is_cut_off => {}
             Some(TakeoverDecision::Permit { .. } | TakeoverDecision::KeepPermit) => {
                 add(state.lock_holder != Some(1 - node), Step::TakeOver(node));
                 add(self.allows_fault(Fault::LateLock), Step::TakeOverWithoutLock(node));
@@ -153,7 +174,7 @@ impl PairModel {
             || local.daemon.is_retrying || local.daemon.peer_is_reported_off || self.is_in_fence_slot(state, node);
         let has_had_contact = local.daemon.has_had_contact || self.allows_fault(Fault::RestartInSplit);
         let is_flap_allowed = !has_flapped || self.allows_fault(Fault::FlapDuringFence);
-        self.safety_property == SafetyProperty::OneOwner || (is_scheduled() && has_had_contact && is_flap_allowed)
+        self.safety_property != SafetyProperty::OneSurvives || (is_scheduled() && has_had_contact && is_flap_allowed)
     }
 
     /// Returns the state after `step`.
@@ -164,15 +185,34 @@ impl PairModel {
             Step::Tick(network) => self.tick(&mut state, network),
             Step::MissLastHeartbeat(node) => nodes[node].daemon.since_contact = 1,
             Step::PowerLoss(node) => nodes[node].switch_off(),
-            Step::DaemonCrash(node) => nodes[node].kill_daemon(),
+            Step::DaemonCrash(node) => {
+                nodes[node].kill_daemon();
+                if !self.assumes(MissingRule::RestartKeepsThirdMachine) {
+                    nodes[node].probes = ProbeHistory::default();
+                }
+            }
+            Step::RestartWithOtherGroup(node) => {
+                let stays_blocked =
+                    nodes[node].daemon.blocks_data && self.assumes(MissingRule::RestartKeepsDataBlocked);
+                state = self.state_after(&self.state_after(before, Step::DaemonCrash(node)), Step::Run(node));
+                // A daemon that finds anything running does not regard its node as freshly booted.
+                let daemon = &mut state.nodes[node].daemon;
+                (daemon.has_waited_for_network, daemon.blocks_data) = (true, stays_blocked);
+            }
             Step::Freeze(node) => nodes[node].power = RunState::Frozen,
             Step::GuestPause(node) => nodes[node].power = RunState::GuestPaused,
-            Step::Run(node) => nodes[node].power = RunState::Running,
+            Step::Run(node) => self.run_daemon(&mut nodes[node]),
             Step::Restore(node, saved) => nodes[node].saved = saved,
             Step::ConfirmOff(node) => {
-                nodes[node].daemon.peer_is_fenced = true;
+                let is_cut_off = self.is_isolated(&nodes[node]) || self.awaits_network(&nodes[node]);
+                let daemon = &mut nodes[node].daemon;
+                (daemon.peer_is_fenced, daemon.is_fence_simulated, daemon.blocks_data) = (true, false, false);
+                daemon.is_isolation_overruled |= is_cut_off;
                 state.lock_holder = self.uses_disk_lock().then_some(node);
             }
+            Step::ThirdMachineFails => state.is_third_machine_down = true,
+            Step::ThirdMachineRecovers => state.is_third_machine_down = false,
+            Step::NetworkWaitEnds(node) => nodes[node].daemon.has_waited_for_network = true,
             Step::Join => {
                 let owner = nodes.iter().position(|node| node.is_resource_running);
                 for node in nodes {
@@ -202,7 +242,12 @@ impl PairModel {
             }
             Step::FenceSucceeds(node) | Step::FenceLies(node) => {
                 let command = nodes[node].fence_command.take();
-                nodes[node].daemon.peer_is_fenced |= command.is_some_and(|command| !command.is_outdated);
+                let daemon = &mut nodes[node].daemon;
+                if !daemon.peer_is_fenced && command.is_some_and(|command| !command.is_outdated) {
+                    daemon.peer_is_fenced = true;
+                    daemon.is_fence_simulated =
+                        self.protection == Protection::NullDevice && self.enforces(Safeguard::NullIsNoProof);
+                }
                 if step == Step::FenceSucceeds(node) {
                     nodes[1 - node].switch_off();
                 }
@@ -211,22 +256,42 @@ impl PairModel {
         state
     }
 
+    fn run_daemon(&self, local: &mut Node) {
+        if matches!(local.power, RunState::Off | RunState::NoDaemon) {
+            // The flags are set only where they have an effect, which reduces the number of states.
+            let (is_data, has_router) =
+                (self.resource == ResourceKind::Data, self.third_machine != ThirdMachine::Absent);
+            local.daemon.has_inherited_resource = local.is_resource_running && (is_data || has_router);
+            local.daemon.blocks_data =
+                is_data && has_router && !local.is_resource_running && self.enforces(Safeguard::DataWaitsForNetwork);
+        }
+        local.power = RunState::Running;
+    }
+
     fn take_over(&self, state: &mut PairState, node: usize) {
-        let decision = self.takeover_decision(state, node);
-        let local = &mut state.nodes[node];
-        if let Some(TakeoverDecision::Permit { evidence, blocked_resources, .. }) = decision {
+        if let Some(TakeoverDecision::Permit { evidence, kind, blocked_resources }) =
+            self.takeover_decision(state, node)
+        {
             let skips_wait = matches!(blocked_resources, Some(BlockedResources::UntilReset(_)))
                 && !self.enforces(Safeguard::WaitForReset);
-            let is_peer_cleared = blocked_resources.is_none() || self.resource == ResourceKind::Address || skips_wait;
-            local.saved = SavedState::Alone { has_seen_peer: evidence == PermitEvidence::Released, is_peer_cleared };
+            let awaits_reset = matches!(blocked_resources, Some(BlockedResources::UntilReset(_))) && !skips_wait;
+            let is_peer_cleared = match self.resource {
+                ResourceKind::Address => true,
+                ResourceKind::Service => !awaits_reset,
+                ResourceKind::FileSystem => blocked_resources.is_none() || skips_wait,
+                ResourceKind::Data => !awaits_reset && self.clears_data(state, node, kind),
+            };
+            state.nodes[node].saved =
+                SavedState::Alone { has_seen_peer: evidence == PermitEvidence::Released, is_peer_cleared };
         }
 
+        let local = &mut state.nodes[node];
+        local.lease = if self.is_isolated(local) { 0 } else { self.lease(node) };
         let daemon = &mut local.daemon;
         daemon.is_confirmed = true;
         daemon.has_seen_peer_epoch = false;
         daemon.peer_has_released = false;
-        local.lease = self.lease(node);
         local.ticks_since_pet = 0;
-        local.may_fence = self.protection == Protection::Fencing;
+        local.may_fence = self.has_fence_device();
     }
 }

@@ -2,7 +2,8 @@
 
 use super::state::{Network, PairState, RunState, SavedState};
 use super::world::{
-    DEADTIME_TICKS, Fault, LEASE_TICKS, PairModel, Protection, ResourceKind, Safeguard, SafetyProperty, WATCHDOG_TICKS,
+    DEADTIME_TICKS, Fault, LEASE_TICKS, PairModel, Protection, ResourceKind, Safeguard, SafetyProperty, ThirdMachine,
+    WATCHDOG_TICKS,
 };
 
 impl PairModel {
@@ -19,10 +20,10 @@ impl PairModel {
             self.pass_time(state, network, node);
         }
 
-        state.node_without_ping = match network {
-            Network::NoCarrier(node) | Network::DeadUplink(node) if self.protection == Protection::Ping => Some(node),
-            _ => state.node_without_ping.filter(|_| !state.is_connected(network)),
-        };
+        self.record_network(state, network);
+        for node in 0..2 {
+            self.probe_third_machine(state, network, node);
+        }
 
         let sent = *state;
         let is_running = |node: &usize| sent.nodes[*node].power == RunState::Running;
@@ -30,6 +31,9 @@ impl PairModel {
         let reads = |node: &usize| is_running(node) || (1..LEASE_TICKS).contains(&sent.nodes[*node].daemon.frozen_for);
         for node in (0..2).filter(reads).filter(|node| sent.receives_heartbeats(network, *node)) {
             self.receive_heartbeat(state, network, node);
+            // A node keeps listening while its peer is in another epoch.
+            state.nodes[node].daemon.is_listening |=
+                before.nodes[node].daemon.is_listening && sent.nodes[1 - node].is_alone();
         }
         for node in (0..2).filter(reads).filter(|node| self.receives_reply(&before, network, *node)) {
             let daemon = &mut state.nodes[node].daemon;
@@ -43,6 +47,26 @@ impl PairModel {
         }
     }
 
+    /// Records the facts about the network that restrict later faults, or that the property reads.
+    fn record_network(&self, state: &mut PairState, network: Network) {
+        let has_splits = self.third_machine == ThirdMachine::Absent || self.allows_fault(Fault::Split);
+        if self.safety_property == SafetyProperty::SilentNodeWaits {
+            let (local, is_silent) = (&mut state.nodes[0], network == Network::SilentPort(0));
+            state.last_network = if is_silent { network } else { Network::Up };
+            if !is_silent {
+                let is_known = local.knew_third_machine || local.power == RunState::Running;
+                local.knew_third_machine = is_known && !state.is_third_machine_down;
+            }
+        } else if !has_splits {
+            state.cut_off_node = match network {
+                Network::NoCarrier(node) | Network::SilentPort(node) => Some(node),
+                _ => state.cut_off_node.filter(|_| !state.is_connected(network)),
+            };
+            let is_relevant = matches!(network, Network::SilentPort(_) | Network::PortOpening);
+            state.last_network = if is_relevant { network } else { Network::Up };
+        }
+    }
+
     /// Returns true if `node` counts a probe reply for the peer's address in place of a heartbeat.
     fn receives_reply(&self, state: &PairState, network: Network, node: usize) -> bool {
         let is_counted = self.enforces(Safeguard::RepliesReplaceHeartbeats)
@@ -52,7 +76,8 @@ impl PairModel {
 
     fn pass_time(&self, state: &mut PairState, network: Network, node: usize) {
         let has_carrier = network != Network::NoCarrier(node);
-        let reaches_peer_host = network == Network::Up && state.nodes[1 - node].power != RunState::Off;
+        let reaches_peer_host =
+            matches!(network, Network::Up | Network::LostProbe(_)) && state.nodes[1 - node].power != RunState::Off;
         let local = &mut state.nodes[node];
         if let Some(command) = &mut local.fence_command {
             command.age += u8::from(self.safety_property == SafetyProperty::OneSurvives);
@@ -105,6 +130,7 @@ impl PairModel {
         local.daemon.peer_silence = 0;
         local.daemon.is_retrying = false;
         local.daemon.peer_is_fenced &= !self.enforces(Safeguard::PacketCancelsFence);
+        local.daemon.is_fence_simulated &= local.daemon.peer_is_fenced;
         local.daemon.peer_is_reported_off &= !self.enforces(Safeguard::PacketCancelsOffReport);
         local.daemon.peer_has_released = false;
 
@@ -132,9 +158,12 @@ impl PairModel {
         }
         local.daemon.since_contact = 0;
         local.daemon.has_had_contact = self.safety_property == SafetyProperty::OneSurvives;
+        // A sole voter starts nothing until a peer that has returned has stopped its resources and given up its epoch.
+        local.daemon.blocks_data &= local.is_alone() && (peer.is_alone() || peer.is_resource_running);
         if sent.is_paired() {
             (local.daemon.is_confirmed, local.daemon.is_listening) = (true, false);
-            local.may_fence = self.protection == Protection::Fencing;
+            local.daemon.has_inherited_resource = false;
+            local.may_fence = self.has_fence_device();
         }
 
         if state.lock_holder == Some(node) && (sent.is_paired() || local.saved == SavedState::Empty) {
@@ -155,8 +184,7 @@ impl PairModel {
             }
             state.lock_holder == Some(node)
         } else {
-            self.protection == Protection::Ping
-                && ![Network::NoCarrier(node), Network::DeadUplink(node)].contains(&network)
+            self.protection == Protection::Ping && state.reaches_third_machine(network, node)
         };
 
         let longest =
@@ -177,7 +205,9 @@ impl PairModel {
         let is_entitled =
             local.is_alone() || !has_tiebreaker || is_acknowledged || local.daemon.tiebreaker_won_for.is_some();
 
-        if is_entitled && has_carrier && local.daemon.is_confirmed && !local.daemon.is_listening {
+        if self.is_isolated(local) {
+            local.lease = 0;
+        } else if is_entitled && has_carrier && local.daemon.is_confirmed && !local.daemon.is_listening {
             local.lease = self.lease(node);
         } else if !is_entitled && local.lease == 0 && self.protection == Protection::Ping {
             // With only ping nodes as evidence, an expired lease is renewed only after the node has listened

@@ -11,6 +11,8 @@ pub const WATCHDOG_TICKS: u8 = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protection {
     Fencing,
+    /// The fence device `null`, which reports success and switches nothing off.
+    NullDevice,
     DiskLock,
     DiskLockAndWatchdog,
     Ping,
@@ -26,6 +28,21 @@ pub enum ResourceKind {
     Address,
     /// A file system, which stays in use until its stop has finished. That may take any time.
     FileSystem,
+    /// A service without data. It counts as running until its daemon has lost the lease and is therefore stopping it.
+    Service,
+    /// A resource that holds data, such as a promoted role. It stays in use until its stop has finished, and only
+    /// `releases_data` protects it.
+    Data,
+}
+
+/// A router, neighbour or ping node that both nodes probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ThirdMachine {
+    /// The nodes have neither a default router nor a neighbour.
+    Absent,
+    Answering,
+    /// The third machine fails and recovers at any time.
+    Failing,
 }
 
 /// The property that a search checks.
@@ -36,6 +53,11 @@ pub enum SafetyProperty {
     OneOwner,
     /// Two nodes that are on never have fence commands under way at once.
     OneSurvives,
+    /// A node that knew a third machine when its port fell silent neither takes over nor fences, unless its peer has
+    /// resigned.
+    SilentNodeWaits,
+    /// If the nodes have been in contact for a while and one loses power, the other can start the resource after deadtime.
+    PowerLossFailsOver,
 }
 
 /// A kind of fault. Each may occur any number of times.
@@ -43,14 +65,25 @@ pub enum SafetyProperty {
 pub enum Fault {
     PowerLoss,
     DaemonCrash,
+    /// The daemon is restarted while a second group, which holds no data, is running on its node, and before the node has
+    /// received any packet.
+    RestartWithOtherGroup,
     /// The daemon is paused, and the kernel keeps running.
     Freeze,
     LostState,
     /// A node boots from a copy of its disk that was made while it had a peer.
     RestoredState,
     CarrierLoss,
-    /// A node keeps its carrier, but reaches neither the peer nor the ping nodes.
-    DeadUplink,
+    /// A switch port keeps its link but forwards nothing, so its node reaches neither the peer nor the third machine.
+    SilentPort,
+    /// [`Fault::SilentPort`], but only until the node has received its first packet after a boot.
+    SilentPortAtBoot,
+    /// A node that has booted receives nothing for a minute, and stops waiting for its network.
+    LongSilenceAtBoot,
+    /// A single probe of the third machine is lost, or is sent too late, while the heartbeats arrive.
+    LostProbe,
+    /// The third machine fails at the same time as the peer.
+    CommonPowerLoss,
     /// The direct cable is pulled while a daemon is serving the address.
     PulledCable,
     /// The direct cable is pulled at any time, so both nodes may find the address unused at once.
@@ -65,8 +98,8 @@ pub enum Fault {
     RestoredAloneState,
     /// An operator confirms that the node which ran alone last is off.
     ConfirmOffLastOwner,
-    /// [`Fault::DeadUplink`] at a node that is running alone.
-    DeadUplinkWhileAlone,
+    /// An operator confirms that the peer is off on a node that reaches no machine, which overrules its isolation.
+    ConfirmOffWhileCutOff,
     /// A node continues alone because its peer has resigned or was confirmed off, but has not written the disk lock
     /// yet.
     LateLock,
@@ -106,6 +139,41 @@ pub enum Safeguard {
     PacketCancelsOffReport,
     /// R-LEASE-14: a takeover waits for the longer of the two deadtimes.
     LongestDeadtime,
+    /// R-TAKE-20: data fails over only if `releases_data` allows it.
+    DataNeedsProof,
+    /// R-TAKE-20: the confirmation of the device `null` is no proof.
+    NullIsNoProof,
+    /// R-MEM-11: a node that has lost its peer and the third machine is isolated.
+    Isolation,
+    /// R-MEM-11: a takeover waits until the third machine has answered after the peer became late.
+    WaitForReply,
+    /// R-MEM-11: a node listens for its peer when its isolation ends.
+    ListenAfterIsolation,
+    /// R-MEM-11: the peer's silence counts only from the first reply of the third machine.
+    DeadtimeAfterFirstReply,
+    /// R-MEM-11: a third machine that fell silent while the peer still answered is no longer expected to answer.
+    ForgetFailedThirdMachine,
+    /// R-MEM-12: a node that has booted waits for a packet from any machine.
+    WaitForNetwork,
+    /// R-MEM-12: data keeps waiting for the network after the other groups have started.
+    DataWaitsForNetwork,
+    /// R-MEM-12: a node that has booted assumes that its peer may be using the data, whatever its saved state shows.
+    BootedNodeDoubtsState,
+}
+
+/// A rule that the product lacks, and without which a property is violated. Once the product has the rule, it becomes a
+/// [`Safeguard`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MissingRule {
+    /// Data that is assigned to neither node also waits for proof, because the peer may start it as well.
+    UnassignedDataWaits,
+    /// A restarted daemon knows that the third machine answered its predecessor.
+    RestartKeepsThirdMachine,
+    /// A restarted daemon keeps holding back data if its predecessor did.
+    RestartKeepsDataBlocked,
+    /// Only probes that go unanswered while heartbeats arrive count towards the failure of the third machine. The time for
+    /// which the port was silent or the daemon was frozen does not count.
+    OnlyProbesDuringContactCount,
 }
 
 /// The parameters of one search of the two-node model.
@@ -116,8 +184,12 @@ pub struct PairModel {
     pub(super) safety_property: SafetyProperty,
     pub(super) protection: Protection,
     pub(super) resource: ResourceKind,
+    /// True with `unfenced_takeover yes`.
+    pub(super) has_consent: bool,
+    pub(super) third_machine: ThirdMachine,
     pub(super) faults: Vec<Fault>,
     pub(super) omitted_safeguard: Option<Safeguard>,
+    pub(super) assumed_rules: Vec<MissingRule>,
     /// A fence command takes effect or fails in less than this many ticks.
     pub(super) fence_timeout: u8,
     /// The lease of node 0 is longer than [`LEASE_TICKS`] by this many ticks. Both nodes have stored that.
@@ -133,6 +205,20 @@ impl PairModel {
         self.omitted_safeguard != Some(safeguard)
     }
 
+    pub(super) fn assumes(&self, rule: MissingRule) -> bool {
+        self.assumed_rules.contains(&rule)
+    }
+
+    /// Returns true if the property concerns only node 0. Its peer then suffers no fault but power losses and splits, which
+    /// reduces the number of states.
+    pub(super) fn observes_one_node(&self) -> bool {
+        matches!(self.safety_property, SafetyProperty::SilentNodeWaits | SafetyProperty::PowerLossFailsOver)
+    }
+
+    pub(super) fn has_fence_device(&self) -> bool {
+        matches!(self.protection, Protection::Fencing | Protection::NullDevice)
+    }
+
     pub(super) fn uses_disk_lock(&self) -> bool {
         matches!(self.protection, Protection::DiskLock | Protection::DiskLockAndWatchdog)
     }
@@ -140,7 +226,7 @@ impl PairModel {
     /// Returns the length of a renewed lease. Where only fencing is checked, there are no leases and nothing is started.
     pub(super) fn lease(&self, node: usize) -> u8 {
         let longer_by = if node == 0 { self.extra_lease_ticks } else { 0 };
-        if self.safety_property == SafetyProperty::OneOwner { LEASE_TICKS + longer_by } else { 0 }
+        if self.safety_property == SafetyProperty::OneSurvives { 0 } else { LEASE_TICKS + longer_by }
     }
 
     /// Returns the ticks by which a takeover waits longer than the shorter timers require.

@@ -1,0 +1,199 @@
+//! The searches for resources that hold data (R-TAKE-20), silent switch ports (R-MEM-11) and boots (R-MEM-12).
+
+use super::searches::{CoveredSearch, one_owner_search, with, without};
+use super::world::{Fault, MissingRule, PairModel, Protection, ResourceKind, Safeguard, SafetyProperty, ThirdMachine};
+
+/// Returns a search with power losses and only the given further faults.
+fn search_with(
+    safety_property: SafetyProperty,
+    protection: Protection,
+    resource: ResourceKind,
+    third_machine: ThirdMachine,
+    faults: &[Fault],
+) -> PairModel {
+    PairModel {
+        name: format!("{safety_property:?}: {protection:?}, {resource:?}, third machine {third_machine:?}"),
+        safety_property,
+        third_machine,
+        faults: [&[Fault::PowerLoss], faults].concat(),
+        ..one_owner_search(protection, resource, &[])
+    }
+}
+
+/// Returns a search for two owners of data without the operator's consent, in splits and after daemon crashes.
+fn data_search(protection: Protection, third_machine: ThirdMachine) -> PairModel {
+    let faults = [Fault::Split, Fault::DaemonCrash, Fault::ConfirmOff];
+    let world = search_with(SafetyProperty::OneOwner, protection, ResourceKind::Data, third_machine, &faults);
+    // Only one node obtains the disk lock, so only that node can start data that was unassigned.
+    if world.uses_disk_lock() { world } else { assuming(world, MissingRule::UnassignedDataWaits) }
+}
+
+/// Returns [`data_search`] with every fault of the network.
+fn data_search_with_network_faults(protection: Protection, third_machine: ThirdMachine) -> PairModel {
+    let mut world = data_search(protection, third_machine);
+    world.faults.extend([
+        Fault::CarrierLoss,
+        Fault::PulledCable,
+        Fault::PulledCableWithoutOwner,
+        Fault::SilentPort,
+        Fault::LongSilenceAtBoot,
+        Fault::LostProbe,
+        Fault::ConfirmOffWhileCutOff,
+    ]);
+    PairModel { name: format!("{}, network faults", world.name), ..world }
+}
+
+/// Returns [`data_search`] with pauses, and with lost or restored state.
+fn data_search_with_node_faults(protection: Protection, third_machine: ThirdMachine) -> PairModel {
+    let mut world = data_search(protection, third_machine);
+    world.faults.extend([Fault::Freeze, Fault::GuestPause, Fault::LostState, Fault::RestoredState]);
+    PairModel { name: format!("{}, node faults", world.name), ..world }
+}
+
+/// Returns a search in which a node boots behind a silent port, with an outdated state that allows it to resume alone.
+fn outdated_boot_search() -> PairModel {
+    let faults = [
+        Fault::SilentPortAtBoot,
+        Fault::LongSilenceAtBoot,
+        Fault::ConfirmOff,
+        Fault::ConfirmOffLastOwner,
+        Fault::RestoredAloneState,
+    ];
+    let world = search_with(
+        SafetyProperty::OneOwner,
+        Protection::Unfenced,
+        ResourceKind::Data,
+        ThirdMachine::Answering,
+        &faults,
+    );
+    PairModel { name: format!("{}, outdated state", world.name), ..world }
+}
+
+/// Returns a search in which one port is silent. A service also runs twice without any silent port if its daemon is dead
+/// or frozen, so those faults are left out.
+fn silent_port_search(resource: ResourceKind) -> PairModel {
+    let faults = [Fault::SilentPort, Fault::LostState, Fault::RestoredState, Fault::ConfirmOff];
+    search_with(SafetyProperty::OneOwner, Protection::Unfenced, resource, ThirdMachine::Answering, &faults)
+}
+
+fn silent_node_search(protection: Protection, third_machine: ThirdMachine) -> PairModel {
+    let faults = [Fault::SilentPort, Fault::Split];
+    search_with(SafetyProperty::SilentNodeWaits, protection, ResourceKind::Service, third_machine, &faults)
+}
+
+fn failover_search(protection: Protection, resource: ResourceKind, third_machine: ThirdMachine) -> PairModel {
+    let faults = [Fault::SilentPort, Fault::LongSilenceAtBoot];
+    search_with(SafetyProperty::PowerLossFailsOver, protection, resource, third_machine, &faults)
+}
+
+fn with_consent(world: PairModel) -> PairModel {
+    PairModel { name: format!("{}, with consent", world.name), has_consent: true, ..world }
+}
+
+fn assuming(mut world: PairModel, rule: MissingRule) -> PairModel {
+    world.assumed_rules.push(rule);
+    PairModel { name: format!("{}, assuming {rule:?}", world.name), ..world }
+}
+
+/// Returns the searches that violate their property with the product's rules, each with the rule that would prevent that.
+fn searches_with_missing_rule() -> Vec<(PairModel, MissingRule)> {
+    let silent_node = || silent_node_search(Protection::Fencing, ThirdMachine::Answering);
+    vec![
+        (with(silent_port_search(ResourceKind::Address), Fault::DaemonCrash), MissingRule::RestartKeepsThirdMachine),
+        (with(silent_node(), Fault::DaemonCrash), MissingRule::RestartKeepsThirdMachine),
+        (with(outdated_boot_search(), Fault::RestartWithOtherGroup), MissingRule::RestartKeepsDataBlocked),
+        (with(silent_port_search(ResourceKind::Service), Fault::LostProbe), MissingRule::OnlyProbesDuringContactCount),
+        (with(silent_node(), Fault::Freeze), MissingRule::OnlyProbesDuringContactCount),
+    ]
+}
+
+/// Returns the searches that must hold and take less than a second each.
+pub(super) fn small_searches() -> Vec<CoveredSearch> {
+    let service_failover = |third_machine| failover_search(Protection::Unfenced, ResourceKind::Service, third_machine);
+    vec![
+        (data_search(Protection::Unfenced, ThirdMachine::Absent), &["unfenced", "fenced", "data waits"]),
+        (data_search(Protection::DiskLock, ThirdMachine::Absent), &["tiebreaker", "data waits"]),
+        (data_search(Protection::Ping, ThirdMachine::Answering), &["tiebreaker", "data waits"]),
+        (outdated_boot_search(), &["unfenced", "data blocked after boot"]),
+        (silent_port_search(ResourceKind::Service), &["unfenced", "isolated"]),
+        (silent_node_search(Protection::Unfenced, ThirdMachine::Answering), &["unfenced", "isolated"]),
+        (silent_node_search(Protection::Fencing, ThirdMachine::Answering), &["fenced", "isolated"]),
+        (service_failover(ThirdMachine::Absent), &["working pair"]),
+        (service_failover(ThirdMachine::Failing), &["working pair without router"]),
+    ]
+}
+
+/// Returns the other searches that must hold.
+pub(super) fn large_searches() -> Vec<CoveredSearch> {
+    let node_faults = data_search_with_node_faults;
+    let network_faults = data_search_with_network_faults;
+    let data_failover = |protection| failover_search(protection, ResourceKind::Data, ThirdMachine::Failing);
+    let late_lock = [Fault::LostState, Fault::ConfirmOffLastOwner, Fault::LateLock]
+        .into_iter()
+        .fold(data_search(Protection::DiskLock, ThirdMachine::Absent), with);
+    let mut searches: Vec<CoveredSearch> = vec![
+        (silent_node_search(Protection::Unfenced, ThirdMachine::Failing), &["unfenced", "isolated"]),
+        (silent_node_search(Protection::Fencing, ThirdMachine::Failing), &["fenced", "isolated"]),
+        (with_consent(data_failover(Protection::Unfenced)), &["working pair without router"]),
+        (data_failover(Protection::Fencing), &["working pair without router"]),
+        (network_faults(Protection::Unfenced, ThirdMachine::Absent), &["unfenced", "data waits"]),
+        (network_faults(Protection::Unfenced, ThirdMachine::Failing), &["unfenced", "isolated", "data waits"]),
+        (network_faults(Protection::Ping, ThirdMachine::Failing), &["tiebreaker", "isolated", "data waits"]),
+        (network_faults(Protection::DiskLock, ThirdMachine::Failing), &["tiebreaker", "isolated", "data waits"]),
+        (node_faults(Protection::Unfenced, ThirdMachine::Absent), &["unfenced", "resigned", "data waits"]),
+        (node_faults(Protection::Ping, ThirdMachine::Answering), &["tiebreaker", "resigned", "data waits"]),
+        (node_faults(Protection::DiskLock, ThirdMachine::Absent), &["tiebreaker", "resigned", "data waits"]),
+        (data_search(Protection::NullDevice, ThirdMachine::Absent), &["unfenced", "data waits"]),
+        (late_lock, &["fenced", "resigned"]),
+    ];
+    for (world, rule) in searches_with_missing_rule() {
+        searches.push((assuming(world, rule), &["working pair"]));
+    }
+    searches
+}
+
+/// Returns a search for each safeguard, which is left out, and for each intended limit of the rules. Each search must find
+/// a violation.
+pub fn data_and_network_violations() -> Vec<PairModel> {
+    let data = |protection| data_search(protection, ThirdMachine::Absent);
+    let service = || silent_port_search(ResourceKind::Service);
+    let silent_node = || silent_node_search(Protection::Fencing, ThirdMachine::Answering);
+    let failover = || failover_search(Protection::Unfenced, ResourceKind::Service, ThirdMachine::Failing);
+
+    vec![
+        without(data(Protection::Unfenced), Safeguard::DataNeedsProof),
+        without(data_search(Protection::Ping, ThirdMachine::Answering), Safeguard::DataNeedsProof),
+        without(data(Protection::DiskLock), Safeguard::DataNeedsProof),
+        without(data(Protection::NullDevice), Safeguard::NullIsNoProof),
+        without(data(Protection::Unfenced), Safeguard::BootedNodeDoubtsState),
+        without(outdated_boot_search(), Safeguard::DataWaitsForNetwork),
+        without(service(), Safeguard::Isolation),
+        without(service(), Safeguard::ListenAfterIsolation),
+        without(service(), Safeguard::DeadtimeAfterFirstReply),
+        without(service(), Safeguard::WaitForNetwork),
+        without(silent_node(), Safeguard::Isolation),
+        without(silent_node(), Safeguard::WaitForReply),
+        without(failover(), Safeguard::ForgetFailedThirdMachine),
+        with_consent(data(Protection::Unfenced)),
+        with(service(), Fault::LongSilenceAtBoot),
+        with(failover(), Fault::CommonPowerLoss),
+    ]
+}
+
+/// Returns the searches in which the property should hold, but the product's rules violate it.
+pub fn open_defect_searches() -> Vec<PairModel> {
+    let data = |protection| data_search(protection, ThirdMachine::Answering);
+    let unassigned_data = |protection| {
+        search_with(SafetyProperty::OneOwner, protection, ResourceKind::Data, ThirdMachine::Answering, &[Fault::Split])
+    };
+
+    let mut searches = Vec::from([Protection::Unfenced, Protection::Ping, Protection::NullDevice].map(unassigned_data));
+    searches.extend(searches_with_missing_rule().into_iter().map(|(world, _)| world));
+    // A node that ran alone resumes with its data, although the peer has taken the data over since.
+    for protection in [Protection::Unfenced, Protection::Ping] {
+        searches
+            .extend([Fault::ConfirmOffLastOwner, Fault::RestoredAloneState].map(|fault| with(data(protection), fault)));
+    }
+    searches.push(with(data(Protection::DiskLock), Fault::RestoredAloneState));
+    searches
+}
