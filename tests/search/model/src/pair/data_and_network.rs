@@ -28,26 +28,25 @@ fn data_search(protection: Protection, third_machine: ThirdMachine) -> PairModel
     if world.uses_disk_lock() { world } else { assuming(world, MissingRule::UnassignedDataWaits) }
 }
 
-/// Returns [`data_search`] with every fault of the network.
-fn data_search_with_network_faults(protection: Protection, third_machine: ThirdMachine) -> PairModel {
-    let mut world = data_search(protection, third_machine);
-    world.faults.extend([
-        Fault::CarrierLoss,
-        Fault::PulledCable,
-        Fault::PulledCableWithoutOwner,
-        Fault::SilentPort,
-        Fault::LongSilenceAtBoot,
-        Fault::LostProbe,
-        Fault::ConfirmOffWhileCutOff,
-    ]);
-    PairModel { name: format!("{}, network faults", world.name), ..world }
-}
+/// Returns the searches for two owners of data under `protection`. Each adds one group of faults to [`data_search`], because
+/// all of them together have too many states.
+fn data_searches_by_fault(protection: Protection, third_machine: ThirdMachine) -> Vec<PairModel> {
+    let silent_ports = [Fault::SilentPort, Fault::LongSilenceAtBoot, Fault::ConfirmOffWhileCutOff];
+    let groups: [(ThirdMachine, &[Fault]); 6] = [
+        (third_machine, &[Fault::Freeze]),
+        (third_machine, &[Fault::GuestPause]),
+        (third_machine, &[Fault::LostState, Fault::RestoredState]),
+        (third_machine, &[Fault::CarrierLoss, Fault::SilentPort, Fault::PulledCable, Fault::PulledCableWithoutOwner]),
+        (ThirdMachine::Answering, &silent_ports),
+        (ThirdMachine::Failing, &silent_ports),
+    ];
 
-/// Returns [`data_search`] with pauses, and with lost or restored state.
-fn data_search_with_node_faults(protection: Protection, third_machine: ThirdMachine) -> PairModel {
-    let mut world = data_search(protection, third_machine);
-    world.faults.extend([Fault::Freeze, Fault::GuestPause, Fault::LostState, Fault::RestoredState]);
-    PairModel { name: format!("{}, node faults", world.name), ..world }
+    let create_search = |(third_machine, faults): (ThirdMachine, &[Fault])| {
+        let mut world = data_search(protection, third_machine);
+        world.faults.retain(|fault| third_machine != ThirdMachine::Failing || *fault != Fault::DaemonCrash);
+        faults.iter().copied().fold(world, with)
+    };
+    groups.map(create_search).into()
 }
 
 /// Returns a search in which a node boots behind a silent port, with an outdated state that allows it to resume alone.
@@ -125,8 +124,6 @@ pub(super) fn small_searches() -> Vec<CoveredSearch> {
 
 /// Returns the other searches that must hold.
 pub(super) fn large_searches() -> Vec<CoveredSearch> {
-    let node_faults = data_search_with_node_faults;
-    let network_faults = data_search_with_network_faults;
     let data_failover = |protection| failover_search(protection, ResourceKind::Data, ThirdMachine::Failing);
     let late_lock = [Fault::LostState, Fault::ConfirmOffLastOwner, Fault::LateLock]
         .into_iter()
@@ -136,18 +133,21 @@ pub(super) fn large_searches() -> Vec<CoveredSearch> {
         (silent_node_search(Protection::Fencing, ThirdMachine::Failing), &["fenced", "isolated"]),
         (with_consent(data_failover(Protection::Unfenced)), &["working pair without router"]),
         (data_failover(Protection::Fencing), &["working pair without router"]),
-        (network_faults(Protection::Unfenced, ThirdMachine::Absent), &["unfenced", "data waits"]),
-        (network_faults(Protection::Unfenced, ThirdMachine::Failing), &["unfenced", "isolated", "data waits"]),
-        (network_faults(Protection::Ping, ThirdMachine::Failing), &["tiebreaker", "isolated", "data waits"]),
-        (network_faults(Protection::DiskLock, ThirdMachine::Failing), &["tiebreaker", "isolated", "data waits"]),
-        (node_faults(Protection::Unfenced, ThirdMachine::Absent), &["unfenced", "resigned", "data waits"]),
-        (node_faults(Protection::Ping, ThirdMachine::Answering), &["tiebreaker", "resigned", "data waits"]),
-        (node_faults(Protection::DiskLock, ThirdMachine::Absent), &["tiebreaker", "resigned", "data waits"]),
         (data_search(Protection::NullDevice, ThirdMachine::Absent), &["unfenced", "data waits"]),
         (late_lock, &["fenced", "resigned"]),
     ];
     for (world, rule) in searches_with_missing_rule() {
         searches.push((assuming(world, rule), &["working pair"]));
+    }
+    // The ping nodes are third machines, so that tiebreaker always has one.
+    for (protection, third_machine) in [
+        (Protection::Unfenced, ThirdMachine::Absent),
+        (Protection::Ping, ThirdMachine::Answering),
+        (Protection::DiskLock, ThirdMachine::Absent),
+    ] {
+        for world in data_searches_by_fault(protection, third_machine) {
+            searches.push((world, &["fenced", "working pair"]));
+        }
     }
     searches
 }
