@@ -15,9 +15,9 @@ fn main() {
 
     for seed in from..to {
         let (trace, violations) = if is_crm {
-            crm::hash_plan_outputs(&crm::draw_plan(seed, nodes))
+            crm::hash_plan_outputs(&crm::draw_environment(crm::draw_plan(seed, nodes)))
         } else {
-            let verdict = swarm::run(&swarm::draw_run(seed, nodes), None, true);
+            let verdict = swarm::run(&swarm::draw_environment(swarm::draw_run(seed, nodes)), None, true);
             (verdict.trace, verdict.violations.len())
         };
         let (outputs, state) = trace.map(|trace| (trace.outputs, trace.state)).unwrap_or_default();

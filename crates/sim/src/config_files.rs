@@ -22,6 +22,7 @@ impl Simulator {
         config.cluster.wire_version = host.config.cluster.wire_version;
         config.cluster.timing.deadtime = host.config.cluster.timing.deadtime;
         config.cluster.permits = host.config.cluster.permits;
+        config.cluster.unfenced_takeover = host.config.cluster.unfenced_takeover;
         config.cluster.tiebreaker_disk.clone_from(&host.config.cluster.tiebreaker_disk);
         config.cluster.nodes.clone_from(&host.config.cluster.nodes);
 
@@ -68,6 +69,7 @@ impl Simulator {
     fn write_node_list(&mut self, node: usize, names: Vec<NodeName>) {
         let cluster = &mut self.site.hosts[node].config.cluster;
         cluster.permits = self.site.layout.permits(names.len());
+        cluster.unfenced_takeover = self.site.layout.written_unfenced_takeover(names.len());
         cluster.tiebreaker_disk = self.site.layout.tiebreaker_device(names.len());
         cluster.nodes = names;
     }
@@ -96,6 +98,7 @@ impl Simulator {
             host.path_links = self.site.layout.links_of_paths(node, &host.config.cluster.heartbeat_paths);
             self.reconfigure_duties(node);
             self.feed_input(node, Input::Installed { config: Box::new(config), precedence });
+            self.configure_third_machine_probes(node);
         }
         refusal_reasons
     }
@@ -119,6 +122,7 @@ impl Simulator {
         let mut config = host.config.clone();
         config.cluster.nodes = change.applied_to(&config.cluster.nodes);
         config.cluster.permits = self.site.layout.permits(config.cluster.nodes.len());
+        config.cluster.unfenced_takeover = self.site.layout.written_unfenced_takeover(config.cluster.nodes.len());
         config.cluster.tiebreaker_disk = self.site.layout.tiebreaker_device(config.cluster.nodes.len());
         let mut refusal_reasons = controller.reload_refusal_reasons(host.clock.to_local(self.site.now), &config);
         if host.node_list != host.config.cluster.nodes {

@@ -3,7 +3,8 @@
 //!
 //! These *excuses* are a full split under `unfenced` or a ping tiebreaker, a paused virtual machine, a disk restored
 //! from a time when its node ran without its peer, a fence device that lies, and a resource that was started by hand.
-//! Two owners in any other situation are a violation.
+//! Without a written `unfenced_takeover yes`, a split never excuses two owners of data, and a pause does so only if it stops a
+//! watchdog on which the others rely. Two owners in any other situation are a violation.
 
 use crate::layout::ms;
 use crate::site::Site;
@@ -25,7 +26,7 @@ pub(crate) fn excuse_resume_from_backup(site: &mut Site, node: usize, outputs: &
     let peer = &site.hosts[other];
     let can_object = peer.is_responsive() && site.can_communicate(node, other);
     if peer.powered && !can_object {
-        site.excuses.excuse_undetectable_owner(other);
+        site.excuses.excuse_undetectable_owner(other, true);
     }
 }
 
@@ -36,7 +37,11 @@ pub(crate) fn on_false_fence(site: &mut Site, requester: usize, target: usize) {
         return;
     }
 
-    let resources = possibly_running_resources(site, target);
+    let mut resources = possibly_running_resources(site, target);
+    // The daemons know that the device `null` proves nothing.
+    if site.layout.null_device && !site.layout.has_consent_for_data() {
+        site.layout.resources().iter().filter(|spec| spec.holds_data()).for_each(|spec| _ = resources.remove(&spec.id));
+    }
     let fence = site.excuses.false_fences.entry(target).or_default();
     fence.resources.extend(resources);
     fence.misinformed_nodes.insert(requester);
@@ -164,13 +169,13 @@ fn update_pair_excuses(excuses: &mut Excuses, site: &Site) {
             // A node that already runs without its peer no longer depends on a ping node (docs/internals/protocol.md,
             // section 3).
             let alone = host.announced.as_ref().is_some_and(|announced| announced.voters == 1);
-            excuses.reached_ping[node] |= alone || (host.pingable && host.carrier[0]);
+            excuses.reached_ping[node] |= alone || host.reaches_ping_node();
         }
         let both_may_continue = match (site.layout.prevents_split_brain(), site.layout.tiebreaker) {
             // A node that continues has fenced its peer, or holds the disk lock.
             (true, _) => false,
             (false, true) => excuses.reached_ping[..2] == [true; 2],
-            (false, false) => site.layout.unfenced,
+            (false, false) => site.layout.allows_unfenced(),
         };
 
         // A node that was already running without its peer continues to do so when it starts during a split.
@@ -195,7 +200,7 @@ fn update_pair_excuses(excuses: &mut Excuses, site: &Site) {
     excuses.is_fully_observed &= has_same_daemons && a.is_responsive() && b.is_responsive();
 
     let layout = &site.layout;
-    let has_weak_permit = layout.tiebreaker || layout.unfenced || layout.tiebreaker_disk;
+    let has_weak_permit = layout.tiebreaker || layout.allows_unfenced() || layout.tiebreaker_disk;
     let permitted = has_weak_permit && !layout.powers_off_lost_nodes();
     excuses.allows_two_scripts |= (absent && permitted) || excuses.allows_two_addresses;
     // File systems wait for as long as the lost node's kernel answers.
@@ -219,7 +224,7 @@ fn expire_excuses(excuses: &mut Excuses, site: &Site) {
     {
         excuses.resolved_since = None;
     } else if now.since(since) > ms(100) {
-        excuses.allows_two_addresses = false;
+        (excuses.allows_two_addresses, excuses.allows_two_data_owners) = (false, false);
         (excuses.allows_two_scripts, excuses.allows_two_mounts) = (false, false);
         excuses.undetectable_owners.clear();
     }

@@ -87,7 +87,7 @@ impl Simulator {
                 host.probed_peers = nodes.keys().filter_map(|name| self.site.layout.node(name.as_str())).collect();
                 self.start_probing(node);
             }
-            Output::ProbeThirdMachines { .. } => {}
+            Output::ProbeThirdMachines { interval, .. } => self.pace_third_machine_probes(node, interval),
             Output::WriteBootNote { text } => host.boot_note = Some(stored_boot_note(&text, self.site.mutant)),
             Output::WriteLeaseEnd { until } => host.stored_lease_end = Some(until),
             Output::Reply { token, reply, more } => self.handle_reply(node, token, *reply, more),
@@ -97,6 +97,7 @@ impl Simulator {
             Output::Halt { .. } => {
                 host.absent_since = Some(now);
                 host.discard_daemon();
+                self.site.hosts[node].has_left_peer |= self.site.hosts.iter().any(|peer| peer.controller.is_some());
                 self.close_watchdog(node);
                 self.append_journal(JournalFact::DaemonExited(node));
             }
@@ -447,12 +448,13 @@ impl Simulator {
 
         self.schedule(self.site.layout.timing.keepalive.max(ms(50)), SimEvent::Ping { node, incarnation });
         let host = &self.site.hosts[node];
-        if !(host.carrier[0] && host.is_unfrozen()) {
+        if !(host.forwards(0) && host.is_unfrozen()) {
             return;
         }
 
         let sent_at = host.local_time(self.site.now);
         if host.pingable || self.site.mutant == Some(Mutant::HidesPingLoss) {
+            self.site.hosts[node].prober.answered_at = Some(self.site.now);
             self.feed_input(node, Input::PingAnswered { target: "router".into(), sent_at, from: None });
         }
 

@@ -137,7 +137,7 @@ impl Simulator {
             self.add_to_timeline(format!("{requester} orders the power switch of {victim}"));
         }
 
-        let mode = self.site.hosts[target].switch;
+        let mode = if self.site.layout.null_device { SwitchMode::Lies } else { self.site.hosts[target].switch };
         let is_secretly_slow = self.site.mutant == Some(Mutant::SwitchesActLate) && mode == SwitchMode::Works;
         let mode = if is_secretly_slow { SwitchMode::Slow } else { mode };
         let action_delay = match mode {

@@ -30,7 +30,7 @@ pub fn draw_without_features(seed: u64, nodes: Option<usize>) -> Run {
 
     // Fence devices are given to most pairs that have no other way to get a permit, and to one in three larger
     // clusters.
-    let permille = match (layout.names.len(), layout.unfenced || layout.tiebreaker) {
+    let permille = match (layout.names.len(), layout.allows_unfenced() || layout.tiebreaker) {
         (2, false) => 800,
         (1 | 2, _) => 0,
         _ => 333,
@@ -137,7 +137,7 @@ fn draw_lost_nodes(rng: &mut Rng, layout: &Layout) -> Vec<usize> {
     let tolerated_losses = if nodes == 2 {
         // A lost node never releases the disk lock.
         let has_tiebreaker = layout.tiebreaker || layout.tiebreaker_disk;
-        usize::from(layout.stonith || (layout.unfenced && !has_tiebreaker))
+        usize::from(layout.stonith || (layout.allows_unfenced() && !has_tiebreaker))
     } else {
         (nodes - 1) / 2
     };
@@ -162,7 +162,8 @@ fn draw_layout(rng: &mut Rng, seed: u64, nodes: Option<usize>) -> Layout {
 
     let mut layout = Layout::new(nodes);
     layout.tiebreaker = nodes == 2 && seed % 3 == 1;
-    layout.unfenced = nodes <= 2 && seed % 5 != 3;
+    layout.unfenced_takeover = Some(nodes <= 2 && seed % 5 != 3);
+    layout.default_router = false;
     layout.auto_failback = rng.chance(250);
     layout.ucast = nodes == 2 && rng.chance(600);
     layout.drift = rng.chance(800);

@@ -169,8 +169,8 @@ fn lagging_node(site: &Site) -> Option<String> {
 }
 
 /// Runs `hearth node confirm-off` for the lost nodes that the cluster is waiting for, on a different node every second.
-/// The cluster waits if it has fence devices or no majority, or if it knows neither what ran on a lost node nor an
-/// address at which to probe it.
+/// The cluster waits if it has fence devices or no majority, if data needs proof, or if it knows neither what ran on a
+/// lost node nor an address at which to probe it.
 fn confirm_lost_nodes_off(world: &mut Simulator, lost: &[usize], second: usize) {
     let hosts = &world.site.hosts;
     let operator_node = second % hosts.len();
@@ -182,7 +182,11 @@ fn confirm_lost_nodes_off(world: &mut Simulator, lost: &[usize], second: usize) 
     let is_off = |node: &&usize| !hosts[**node].powered && hosts[**node].pending_resets == 0;
     let is_majority_lost =
         !world.site.is_pair() && !world.site.layout.without_majority && lost.len() * 2 >= hosts.len();
-    let needs_confirmation = |node: &usize| world.site.layout.stonith || is_majority_lost || cannot_probe(*node);
+    let layout = &world.site.layout;
+    let must_data_wait = world.site.is_pair()
+        && (!layout.has_consent_for_data() || hosts[operator_node].has_left_peer)
+        && layout.variants.iter().flatten().any(GroupSpec::holds_data);
+    let needs_confirmation = |node: &usize| layout.stonith || is_majority_lost || must_data_wait || cannot_probe(*node);
     let unconfirmed: Vec<usize> = lost.iter().filter(is_off).copied().filter(needs_confirmation).collect();
     for node in unconfirmed {
         if world.site.hosts[operator_node].is_responsive() {

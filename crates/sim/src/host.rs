@@ -7,8 +7,9 @@ use crate::disk::Disk;
 use crate::disk_state::SharedDiskAccess;
 use crate::duty_state::{DutyDriver, ExternalPrograms};
 use crate::kernel::Kernel;
-use crate::layout::ms;
+use crate::layout::{SERVICE_LINK, ms};
 use crate::rng::Rng;
+use crate::third_machines::ThirdMachineProber;
 use crate::versions::{Installation, VersionStore};
 use crate::world::results::PendingResults;
 use hearth_api::{Reply, Status};
@@ -131,14 +132,22 @@ pub struct Host {
     pub carrier: Vec<bool>,
     /// For each link, true if this host's end of the cable is plugged in.
     pub plugged: Vec<bool>,
+    /// For each link, true if the switch port forwards nothing, whether or not it has a carrier.
+    pub silent_ports: Vec<bool>,
     /// The number of times that a cable was plugged back in.
     pub carrier_flaps: u32,
     /// True if a firewall drops the heartbeats that arrive over networks.
     pub drops_heartbeats: bool,
     /// True if another program occupies the heartbeat port.
     pub port_taken: bool,
-    /// True if the host can reach the ping target.
+    /// True if the ping target answers those requests of this host that arrive.
     pub pingable: bool,
+    /// The daemon's probes for third machines.
+    pub(crate) prober: ThirdMachineProber,
+    /// The last time at which any daemon on this host received a packet from a peer.
+    pub last_packet_at: Timestamp,
+    /// True if the daemon has shut down beside a running peer, and the node has not been in a cluster with a peer since.
+    pub has_left_peer: bool,
     /// The virtual IPs for which the daemon is probing the network.
     pub probed_addresses: BTreeSet<ResourceId>,
     /// The peers whose own addresses the daemon is probing.
@@ -200,7 +209,7 @@ impl Host {
     }
 
     /// Returns a host that is powered off and has an empty disk.
-    pub fn new(config: Config, clock: Clock, links: usize, rng: Rng) -> Host {
+    pub fn new(config: Config, clock: Clock, links: usize, rng: Rng, probe_rng: Rng) -> Host {
         Host {
             config,
             adopts: false,
@@ -244,10 +253,14 @@ impl Host {
             ops: BTreeMap::new(),
             carrier: vec![true; links],
             plugged: vec![true; links],
+            silent_ports: vec![false; links],
             carrier_flaps: 0,
             drops_heartbeats: false,
             port_taken: false,
             pingable: true,
+            prober: ThirdMachineProber::new(probe_rng),
+            last_packet_at: Timestamp::ZERO,
+            has_left_peer: false,
             probed_addresses: BTreeSet::new(),
             probed_peers: Vec::new(),
             is_probing: false,
@@ -294,10 +307,25 @@ impl Host {
         self.powered && self.paused_at.is_none()
     }
 
+    /// Returns true if the interface of a link has a carrier, and its switch port forwards packets.
+    pub fn forwards(&self, link: usize) -> bool {
+        self.carrier[link] && !self.silent_ports[link]
+    }
+
+    /// Returns true if every link has a carrier and forwards packets.
+    pub fn has_working_ports(&self) -> bool {
+        !self.carrier.contains(&false) && !self.silent_ports.contains(&true)
+    }
+
+    /// Returns true if the host's pings are answered.
+    pub fn reaches_ping_node(&self) -> bool {
+        self.pingable && self.forwards(SERVICE_LINK)
+    }
+
     /// Returns the time until which the host answers clients on an address unless the gate is renewed; zero if it does
     /// not answer.
     pub fn answers_until(&self, resource: &ResourceId) -> Timestamp {
-        if !self.is_kernel_running() || !self.carrier[0] {
+        if !self.is_kernel_running() || !self.forwards(SERVICE_LINK) {
             return Timestamp::ZERO;
         }
         self.kernel.gate_open_until(resource, self.config.cluster.gate)
@@ -333,6 +361,7 @@ impl Host {
         self.slot.discard_daemon_state();
         self.probed_addresses.clear();
         self.probed_peers.clear();
+        self.prober.reset();
         self.announced = None;
         self.peers_seen_on_link.fill(0);
 

@@ -31,6 +31,9 @@ pub(crate) fn name(node: usize) -> NodeName {
 /// The names of a node's two power supplies.
 pub const POWER_SUPPLY_SIDES: [&str; 2] = ["left", "right"];
 
+/// The link of the clients, the virtual IPs and the third machines.
+pub const SERVICE_LINK: usize = 0;
+
 /// The link that [`Layout::direct_cable`] turns into a direct cable.
 pub const DIRECT_CABLE: usize = 1;
 
@@ -71,6 +74,8 @@ pub struct Layout {
     pub service_heartbeats: bool,
     /// True if the networks are configured as `ucast` (pairs only) instead of `bcast`.
     pub ucast: bool,
+    /// True if the nodes have a default router on the service network.
+    pub default_router: bool,
     /// The timers of ha.cf.
     pub timing: Timing,
     /// True if ha.cf has `tiebreaker ping`.
@@ -79,16 +84,18 @@ pub struct Layout {
     pub ping_nodes: bool,
     /// True if the `ping` line also names the cluster's own nodes.
     pub pings_members: bool,
-    /// True if ha.cf has `tiebreaker disk`. This overrides `tiebreaker` and `unfenced`.
+    /// True if ha.cf has `tiebreaker disk`. This overrides `tiebreaker` and `unfenced_takeover`.
     pub tiebreaker_disk: bool,
-    /// True if the ha.cf of a pair has `unfenced_takeover`.
-    pub unfenced: bool,
+    /// The value of `unfenced_takeover` in the ha.cf of a pair; `None` if it has no such line.
+    pub unfenced_takeover: Option<bool>,
     /// True if an ha.cf with three or more nodes has `unfenced_takeover yes`.
     pub unfenced_majority: bool,
     /// True if an ha.cf with three or more nodes has `quorum no`.
     pub without_majority: bool,
     /// True if each node's power switch is a fence device for the other nodes. No weaker protection is configured then.
     pub stonith: bool,
+    /// True if the power switches are replaced by the device `null`, which reports success and does nothing.
+    pub null_device: bool,
     /// The node whose power switch is the only fence device in each node's ha.cf. Empty if every file has all devices.
     pub only_fence_targets: Vec<usize>,
     /// True if the power switches and strips are driven by fence-agents programs, which can report whether a node is
@@ -166,6 +173,7 @@ impl Layout {
             direct_cable: false,
             service_heartbeats: true,
             ucast: nodes == 2,
+            default_router: true,
             timing: Timing {
                 keepalive: ms(50),
                 deadtime: ms(500),
@@ -180,10 +188,11 @@ impl Layout {
             ping_nodes: false,
             pings_members: false,
             tiebreaker_disk: false,
-            unfenced: true,
+            unfenced_takeover: None,
             unfenced_majority: false,
             without_majority: false,
             stonith: false,
+            null_device: false,
             only_fence_targets: Vec::new(),
             supplies: PowerSupplies::One,
             shared_disk: false,
@@ -227,9 +236,36 @@ impl Layout {
         let allows_weak_permits = node_count <= 2 && !self.prevents_split_brain();
         Permits {
             tiebreaker_ping: allows_weak_permits && self.tiebreaker,
-            unfenced: if node_count > 2 { self.unfenced_majority } else { allows_weak_permits && self.unfenced },
+            unfenced: if node_count > 2 { self.unfenced_majority } else { allows_weak_permits && self.allows_unfenced() },
             without_majority: node_count > 2 && self.without_majority,
         }
+    }
+
+    /// Returns true unless the ha.cf of a pair has `unfenced_takeover no`.
+    pub fn allows_unfenced(&self) -> bool {
+        self.unfenced_takeover != Some(false)
+    }
+
+    /// Returns the value of `unfenced_takeover` in an ha.cf that lists `node_count` nodes. It is never `yes` beside a
+    /// protection with which the parser would reject that.
+    pub fn written_unfenced_takeover(&self, node_count: usize) -> Option<bool> {
+        let may_consent = node_count <= 2 && (self.null_device || !self.prevents_split_brain());
+        match node_count > 2 && self.unfenced_majority {
+            true => Some(true),
+            false => self.unfenced_takeover.filter(|is_yes| !is_yes || may_consent),
+        }
+    }
+
+    /// Returns true if some ha.cf of the run may have `unfenced_takeover yes`, which lets data fail over without proof.
+    pub fn has_consent_for_data(&self) -> bool {
+        let count = self.names.len();
+        let smallest = count - usize::from(self.changing_node.is_some());
+        (smallest..=count).any(|count| self.written_unfenced_takeover(count) == Some(true))
+    }
+
+    /// Returns true if a watchdog's timeout can count as proof that a node has been reset.
+    pub fn relies_on_watchdog(&self) -> bool {
+        self.watchdog.is_some() && (self.names.len() > 2 || self.tiebreaker_disk || self.shared_disk)
     }
 
     /// Returns the tiebreaker disk in an ha.cf that lists `node_count` nodes.
@@ -275,6 +311,11 @@ impl Layout {
         self.direct_cable && link == DIRECT_CABLE
     }
 
+    /// Returns true if `link` connects the nodes through a switch.
+    pub fn has_switch(&self, link: usize) -> bool {
+        self.links[link] == LinkKind::Network && !self.is_direct_cable(link)
+    }
+
     /// Returns the link of each of a node's heartbeat paths, in the same order.
     pub fn links_of_paths(&self, node: usize, paths: &[HeartbeatPath]) -> Vec<usize> {
         let link = |path: &HeartbeatPath| (0..self.links.len()).find(|link| self.heartbeat_path(node, *link) == *path);
@@ -311,7 +352,7 @@ impl Layout {
     /// Returns true if a pair starts this resource without proof that the old owner has stopped it.
     pub fn fails_over_unguarded(&self, spec: &ResourceSpec) -> bool {
         let waits = self.tiebreaker_disk && matches!(spec.kind, ResourceKind::Filesystem { .. });
-        !self.powers_off_lost_nodes() && !waits
+        !self.powers_off_lost_nodes() && !waits && (!spec.holds_data() || self.has_consent_for_data())
     }
 
     /// Returns the fencing configuration of a node. By default, every node can use the power strips and the power switch
@@ -322,7 +363,7 @@ impl Layout {
             Fencing { timeout, turn: (!measures_turn).then_some(timeout), measures_turn, ..Fencing::default() };
         let device = |kind: &str, name: &NodeName| FenceDevice {
             name: format!("{kind}-{name}"),
-            program: "/usr/lib/stonith/plugins/external/switch".into(),
+            program: format!("/usr/lib/stonith/plugins/external/{}", if self.null_device { "null" } else { "switch" }),
             kind: if self.fence_agents { FenceKind::Agent } else { FenceKind::Plugin },
             user: None,
             barred: Default::default(),
@@ -375,6 +416,7 @@ impl Layout {
             cluster: ClusterConfig {
                 name: "sim".into(),
                 permits: self.permits(nodes.len()),
+                unfenced_takeover: self.written_unfenced_takeover(nodes.len()),
                 tiebreaker_disk: self.tiebreaker_device(nodes.len()),
                 nodes,
                 heartbeat_paths: self.heartbeat_links().map(|link| self.heartbeat_path(node, link)).collect(),

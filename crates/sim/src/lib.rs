@@ -1,8 +1,8 @@
 //! A deterministic simulator that runs whole clusters in one process, in virtual time and under faults.
 //!
 //! A [`Simulator`] drives the same [`hearth_controller::Controller`] as the daemon. It simulates kernels (addresses,
-//! address gates, lifetimes), networks, serial lines, disks, agents, power switches, watchdogs, ping targets and the
-//! operator. A world is built from a [`Layout`] and is changed by [`Act`]s, which are faults and operator commands. It
+//! address gates, lifetimes), networks, serial lines, disks, agents, power switches, watchdogs, routers, ping targets
+//! and the operator. A world is built from a [`Layout`] and is changed by [`Act`]s, which are faults and operator commands. It
 //! sees only the inputs and outputs of each node.
 //!
 //! [`check`] evaluates what the simulated hardware does, never what the nodes believe. [`swarm`] generates clusters and
@@ -58,6 +58,7 @@ pub mod shrink;
 mod site;
 mod slow_decision;
 pub mod swarm;
+mod third_machines;
 pub mod timeline;
 mod twin;
 mod versions;
@@ -70,4 +71,5 @@ pub use mutant::Mutant;
 pub use record::Recording;
 pub use rng::Rng;
 pub use site::{OperatorCommand, Site};
+pub use third_machines::RouterMode;
 pub use world::{RunHashes, Simulator};

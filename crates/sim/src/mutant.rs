@@ -184,4 +184,12 @@ pub enum Mutant {
     SkipsInstallation,
     /// The address gate is opened for two leases.
     TicksTooLong,
+    /// The daemons act as if ha.cf had `unfenced_takeover yes`.
+    AssumesConsent,
+    /// Third machines seem to answer every probe, so a silent switch port looks like a dead peer.
+    HidesSilentPort,
+    /// A daemon that has booted does not know that it has a default router.
+    ForgetsDefaultRouter,
+    /// The probes for third machines stay slow while a takeover is waiting for them.
+    IgnoresProbePace,
 }

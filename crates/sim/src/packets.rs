@@ -70,6 +70,7 @@ impl Simulator {
             let is_pair = self.site.is_pair() || self.site.hosts[node].node_list.len() == 2;
             let host = &mut self.site.hosts[node];
             if host.announced.as_ref() != Some(&announced) {
+                host.has_left_peer &= !(announced.is_member && announced.voters > 1);
                 host.announced = Some(announced);
                 let state = host.controller.as_ref().and_then(|controller| controller.cluster_state());
                 let founding_state =
@@ -250,10 +251,13 @@ impl Simulator {
             }
         };
 
-        if replayed.is_some() && !(host.carrier[usize::from(link.0)] && host.is_unfrozen()) {
+        if replayed.is_some() && !(host.forwards(usize::from(link.0)) && host.is_unfrozen()) {
             return;
         }
         self.site.hosts[to].peers_seen_since_boot |= 1 << from;
+        if replayed.is_none() {
+            self.site.hosts[to].last_packet_at = self.site.now;
+        }
         // The first heartbeat of a daemon lists no peers, and is not a sign of life (R-WIRE-4).
         if let Message::Heartbeat(heartbeat) = &message
             && from + to == 1
@@ -363,7 +367,7 @@ impl Simulator {
             // The duplicate has the same key as the original.
             let has_same_key = host.uses_wrong_key == self.site.hosts[node].uses_wrong_key;
             let can_decode = has_same_key && version <= host.config.cluster.wire_version;
-            if can_decode && host.is_kernel_running() && host.carrier[usize::from(link.0)] {
+            if can_decode && host.is_kernel_running() && host.forwards(usize::from(link.0)) {
                 let received_at = host.local_time(self.site.now);
                 let message = Message::Heartbeat(heartbeat.clone());
                 self.feed_input(to, Input::Packet { link, message, size: TYPICAL_PACKET_BYTES as u32, received_at });

@@ -9,6 +9,7 @@ use crate::layout::ms;
 use crate::mutant::Mutant;
 use crate::network::LinkQuality;
 use crate::queue::SimEvent;
+use crate::third_machines::RouterMode;
 use crate::world::Simulator;
 use hearth_api::{GroupSelector, Request};
 use hearth_controller::{AddressChange, Input};
@@ -46,6 +47,8 @@ impl Simulator {
             Act::Pause(node) => self.pause_vm(*node),
             Act::Resume(node) => self.resume_vm(*node),
             Act::Ping(node, is_reachable) => self.site.hosts[*node].pingable = *is_reachable,
+            Act::SilentPort { node, link, is_silent } => self.site.hosts[*node].silent_ports[*link] = *is_silent,
+            Act::Router(mode) => self.site.router = *mode,
             Act::Path(node, mode) => self.site.hosts[*node].slot.path = *mode,
             Act::Disk(node, mode) => self.site.hosts[*node].disk.mode = *mode,
             Act::LoseState(node) => self.lose_state(*node),
@@ -114,8 +117,10 @@ impl Simulator {
             }
             Act::Heal => {
                 network.heal();
+                self.site.router = RouterMode::Works;
                 for node in self.site.nodes() {
                     self.site.hosts[node].drops_heartbeats = false;
+                    self.site.hosts[node].silent_ports.fill(false);
                     self.set_port_taken(node, false);
                 }
             }
@@ -275,6 +280,8 @@ impl Simulator {
             SimEvent::DriverCheck(check) => self.run_driver_monitor(check),
             SimEvent::Probe { node } => self.send_probes(node),
             SimEvent::Ping { node, incarnation } => self.send_pings(node, incarnation),
+            SimEvent::RoundEnds { node, round } => self.end_round(node, round),
+            SimEvent::ThirdMachineAnswers { node, incarnation } => self.on_third_machine_answer(node, incarnation),
             SimEvent::AddressExpiry { node, resource } => self.expire_address(node, resource),
             SimEvent::DuplicateHeartbeat { node } => self.send_duplicate_heartbeat(node),
             SimEvent::Watchdog { node } => self.check_watchdog(node),

@@ -267,7 +267,7 @@ impl Simulator {
             // In a pair with fence devices, a paused node needs no excuse, because its peer takes over only after
             // fencing it.
             if !(self.site.is_pair() && self.site.layout.stonith) {
-                self.site.excuses.excuse_undetectable_owner(node);
+                self.site.excuses.excuse_undetectable_owner(node, self.site.layout.relies_on_watchdog());
             }
         }
     }

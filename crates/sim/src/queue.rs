@@ -45,6 +45,10 @@ pub enum SimEvent {
     Probe { node: usize },
     /// A node pings its ping targets.
     Ping { node: usize, incarnation: u64 },
+    /// A round of probes for third machines ends, unless it was abandoned.
+    RoundEnds { node: usize, round: u64 },
+    /// The answer of a third machine arrives.
+    ThirdMachineAnswers { node: usize, incarnation: u64 },
     /// The kernel lifetime of an address may have ended.
     AddressExpiry { node: usize, resource: ResourceId },
     /// The duplicate of a node sends a heartbeat.

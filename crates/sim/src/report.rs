@@ -32,7 +32,7 @@ pub fn format_failure(
     let size = nodes.map_or_else(String::new, |nodes| format!("HEARTH_NODES={nodes} "));
     let _ = writeln!(text, "\nAgain: {size}HEARTH_SEEDS={seed}..{} ./run swarm", seed + 1);
     let _ = writeln!(text, "Recordings of the smallest run: {recordings}/*.rec, for hearth replay");
-    let drawn = swarm::draw_run(seed, nodes).steps.len();
+    let drawn = swarm::draw_environment(swarm::draw_run(seed, nodes)).steps.len();
     let _ = writeln!(text, "\nThe smallest run found, {} acts of {drawn}:\n", shrunk.steps.len());
     text.push_str(&self::format_run(shrunk));
     text

@@ -9,6 +9,7 @@ use crate::agent::AgentFault;
 use crate::disk::DiskMode;
 use crate::disk_state::PathMode;
 use crate::layout::{Layout, POWER_SUPPLY_SIDES};
+use crate::third_machines::RouterMode;
 use std::fmt;
 use std::time::Duration;
 
@@ -46,7 +47,8 @@ pub enum Act {
     },
     /// Silently cuts all links between these nodes and the others.
     Split(Vec<usize>),
-    /// Repairs all cuts, restores the quality of all links, and ends [`Act::DropHeartbeats`] and [`Act::OccupyPort`].
+    /// Repairs all cuts, silent ports and the router, restores the quality of all links, and ends
+    /// [`Act::DropHeartbeats`] and [`Act::OccupyPort`].
     Heal,
     /// If true, the node's firewall drops all incoming heartbeats. Other traffic passes, and the node still sends.
     DropHeartbeats(usize, bool),
@@ -66,6 +68,17 @@ pub enum Act {
         /// The index of the link.
         link: usize,
     },
+    /// Makes a switch port forward nothing although it keeps its link, or repairs it. The fault survives a boot.
+    SilentPort {
+        /// The node that is connected to the port.
+        node: usize,
+        /// The index of the link.
+        link: usize,
+        /// True for the fault, and false for its repair.
+        is_silent: bool,
+    },
+    /// Sets the behaviour of the default router.
+    Router(RouterMode),
     /// Sets the packet loss of a link.
     Loss {
         /// The index of the link.
@@ -229,6 +242,9 @@ const DISK_KEYWORDS: [(&str, DiskMode); 5] = [
     ("full", DiskMode::Full),
 ];
 
+const ROUTER_KEYWORDS: [(&str, RouterMode); 4] =
+    [("works", RouterMode::Works), ("slow", RouterMode::Slow), ("lossy", RouterMode::Lossy), ("fails", RouterMode::Fails)];
+
 const PATH_KEYWORDS: [(&str, PathMode); 4] =
     [("works", PathMode::Works), ("slow", PathMode::Slow), ("hangs", PathMode::Hangs), ("broken", PathMode::Broken)];
 
@@ -299,6 +315,8 @@ pub fn parse(layout: &Layout, line: &str) -> Result<Act, ScenarioError> {
         "port" => Act::OccupyPort(node(1)?, tail(2) == "taken"),
         "pull" => Act::Pull { node: node(1)?, link: link(2)? },
         "plug" => Act::Plug { node: node(1)?, link: link(2)? },
+        verb @ ("silence" | "forward") => Act::SilentPort { node: node(1)?, link: link(2)?, is_silent: verb == "silence" },
+        "router" => Act::Router(parse_keyword(&ROUTER_KEYWORDS, &tail(1)).ok_or_else(|| unknown_mode("router"))?),
         "loss" => Act::Loss { link: link(1)?, permille: number(2)? as u64 },
         "delay" => Act::Delay { link: link(1)?, delay: parse_duration(tokens.get(2).ok_or_else(invalid)?)? },
         "disorder" => Act::Garble { link: link(1)?, permille: number(2)? as u64 },
@@ -351,10 +369,11 @@ pub fn parse(layout: &Layout, line: &str) -> Result<Act, ScenarioError> {
     })
 }
 
-/// Returns an error that lists the valid keywords for a switch, path, disk or agent.
+/// Returns an error that lists the valid keywords for a switch, router, path, disk or agent.
 fn unknown_mode_error(kind: &str, line: &str) -> ScenarioError {
     let keywords: Vec<&str> = match kind {
         "switch" => SWITCH_KEYWORDS.iter().map(|(token, _)| *token).collect(),
+        "router" => ROUTER_KEYWORDS.iter().map(|(token, _)| *token).collect(),
         "path" => PATH_KEYWORDS.iter().map(|(token, _)| *token).collect(),
         "disk" => DISK_KEYWORDS.iter().map(|(token, _)| *token).collect(),
         _ => AGENT_FAULT_KEYWORDS.iter().map(|(token, _)| *token).chain(["is well"]).collect(),
@@ -396,6 +415,10 @@ impl Act {
             Act::OccupyPort(node, taken) => format!("port {} {}", name(node), if *taken { "taken" } else { "free" }),
             Act::Pull { node, link } => format!("pull {} {link}", name(node)),
             Act::Plug { node, link } => format!("plug {} {link}", name(node)),
+            Act::SilentPort { node, link, is_silent } => {
+                format!("{} {} {link}", if *is_silent { "silence" } else { "forward" }, name(node))
+            }
+            Act::Router(mode) => format!("router {}", keyword_of(&ROUTER_KEYWORDS, mode)),
             Act::Loss { link, permille } => format!("loss {link} {permille}"),
             Act::Delay { link, delay } => format!("delay {link} {}us", delay.as_micros()),
             Act::Garble { link, permille } => format!("disorder {link} {permille}"),

@@ -151,7 +151,7 @@ impl AvailabilityChecker {
             // A daemon that is shutting down may take any time to stop its resources.
             let runs_group = || group.resources.iter().any(|spec| host.kernel.is_running(&spec.id));
             let stays = !site.is_shutting_down(node) || !runs_group();
-            let is_up = host.is_responsive() && host.pending_resets == 0;
+            let is_up = host.is_responsive() && host.pending_resets == 0 && !host.silent_ports.contains(&true);
             stays && is_up && has_good_disk && has_good_agents && has_same_files && is_connected
         };
 
@@ -197,7 +197,7 @@ fn is_failover_promised(site: &Site, group: &GroupSpec, up: &[usize], down: &[us
         let host = &site.hosts[*node];
         // After a boot, a node may have to wait for nodes that it has not heard (R-PAIR-3, R-JOIN-1).
         let has_met = down.iter().all(|other| host.has_been_member_with(*other));
-        has_met && !host.plugged.contains(&false) && !host.drops_heartbeats && !host.port_taken
+        has_met && !host.plugged.contains(&false) && !host.drops_heartbeats && !host.port_taken && !site.may_count_as_isolated(*node)
     };
     if !up.iter().all(is_member) || (layout.is_fenced() && !can_fence) {
         return false;
@@ -220,8 +220,9 @@ fn is_failover_promised(site: &Site, group: &GroupSpec, up: &[usize], down: &[us
     let has_filesystem = has_resource(|spec| matches!(spec.kind, ResourceKind::Filesystem { .. }));
     match () {
         () if can_fence => true,
+        () if group.holds_data() && !layout.has_consent_for_data() && !layout.powers_off_lost_nodes() => false,
         () if layout.tiebreaker_disk => survivor.slot.path == PathMode::Works && !has_filesystem,
         () if layout.tiebreaker => survivor.pingable,
-        () => layout.unfenced,
+        () => layout.allows_unfenced(),
     }
 }

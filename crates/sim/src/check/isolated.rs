@@ -1,19 +1,20 @@
 //! Checks that an owner whose cables are all unplugged has stopped its resources, or was reset, before another node may
-//! start them (docs/internals/protocol.md, section 8, item 3).
+//! start them (docs/internals/protocol.md, section 8, item 3). A node of a pair that has lost its peer and its third machines
+//! behind silent switch ports must do the same once it can know that, and must neither fence nor start anything (R-MEM-11).
 
 use super::{Checker, Observation, ViolationReporter};
 use crate::act::Act;
 use crate::host::WATCHDOG_INTERVAL;
 use crate::layout::ms;
 use crate::site::Site;
-use hearth_types::{ResourceId, Timestamp};
+use hearth_types::{OpAction, ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The time after the end of its lease that a daemon may need to remove its addresses.
 const ADDRESS_REMOVAL_MARGIN: Duration = ms(100);
 
-/// Tracks since when each node with a responsive daemon has had no carrier.
+/// Tracks since when each node with a responsive daemon has been isolated.
 #[derive(Clone, Debug, Default)]
 pub struct IsolatedOwnerChecker {
     isolated_since: BTreeMap<usize, Timestamp>,
@@ -24,7 +25,19 @@ impl Checker for IsolatedOwnerChecker {
         "isolated owner"
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, _: &mut ViolationReporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
+        // A slow disk can hold back a command that was given earlier.
+        let must_be_passive = |node: usize| site.must_count_as_isolated(node) && site.hosts[node].disk.is_healthy(site.now);
+        match observation {
+            Observation::FenceRequested { node, target } if must_be_passive(*node) => {
+                reporter.report(format!("{} is isolated, and fences {}", site.name(*node), site.name(*target)));
+            }
+            Observation::OpStarted { node, action: OpAction::Start, spec } if must_be_passive(*node) => {
+                reporter.report(format!("{} is isolated, and starts {}", site.name(*node), spec.id));
+            }
+            _ => {}
+        }
+
         let (Observation::Act(Act::Start(node) | Act::Thaw(node) | Act::Resume(node) | Act::Plug { node, .. })
         | Observation::Event { node, .. }) = observation
         else {
@@ -61,7 +74,7 @@ impl Checker for IsolatedOwnerChecker {
             self.check_watchdog(site, node, since, until, reporter);
             if let Some(active) = held.filter(|_| until > limit) {
                 let (name, id) = (site.name(node), &active.spec.id);
-                reporter.report(format!("{name} has had no carrier since {since} and still answers for {id}"));
+                reporter.report(format!("{name} has been isolated since {since} and still answers for {id}"));
                 self.isolated_since.insert(node, until);
             }
         }
@@ -94,16 +107,16 @@ impl IsolatedOwnerChecker {
         if let Some(id) = host.kernel.running.keys().find(is_known) {
             let name = site.name(node);
             reporter.report(format!(
-                "{name} has had no carrier since {since}, runs {id}, and its watchdog has not reset it"
+                "{name} has been isolated since {since}, runs {id}, and its watchdog has not reset it"
             ));
             self.isolated_since.insert(node, until);
         }
     }
 }
 
-/// Returns true if the node's daemon is responsive, but none of its networks has a carrier.
+/// Returns true if the node's daemon is responsive, but none of its networks has a carrier, or no machine answers it.
 fn is_isolated(site: &Site, node: usize) -> bool {
     let host = &site.hosts[node];
     let networks = (0..site.layout.links.len()).filter(|link| site.layout.interface(*link).is_some());
-    host.is_responsive() && networks.into_iter().all(|link| !host.carrier[link])
+    (host.is_responsive() && networks.into_iter().all(|link| !host.carrier[link])) || site.must_count_as_isolated(node)
 }

@@ -11,6 +11,7 @@ mod commands;
 mod double_start;
 mod evidence;
 mod failed_stop;
+mod failover_time;
 mod fence_loop;
 mod gap;
 mod isolated;
@@ -26,6 +27,7 @@ mod premature;
 mod quarantine;
 mod restart;
 mod rollback;
+mod stale_data;
 mod status;
 mod survivor;
 mod takeover;
@@ -210,6 +212,8 @@ impl Checkers {
     pub fn all() -> Checkers {
         let checkers: Vec<Box<dyn Checker>> = vec![
             Box::<one_owner::OneOwnerChecker>::default(),
+            Box::<stale_data::StaleDataChecker>::default(),
+            Box::<failover_time::FailoverTimeChecker>::default(),
             Box::<takeover::TakeoverChecker>::default(),
             Box::<isolated::IsolatedOwnerChecker>::default(),
             Box::<agreement::AgreementChecker>::default(),

@@ -199,7 +199,7 @@ impl QuarantineChecker {
 /// Returns true if a node and its connections have no faults, apart from agents that fail to start.
 fn is_healthy(site: &Site, node: usize) -> bool {
     let host = &site.hosts[node];
-    let has_cables = host.carrier.iter().all(|carrier| *carrier) && host.pingable;
+    let has_cables = host.has_working_ports() && host.pingable;
     let is_connected = || site.nodes().filter(|other| *other != node).all(|other| site.can_communicate(node, other));
     let only_fails_starts = host.agents.faults.values().all(|fault| *fault == crate::agent::AgentFault::FailStart);
     let has_good_agents = host.agents.failure_permille == 0 && only_fails_starts;

@@ -4,7 +4,7 @@
 use super::{Checker, Observation, ViolationReporter};
 use crate::act::{Act, FeatureAct, ProgramMode};
 use crate::disk_state::PathMode;
-use crate::layout::ms;
+use crate::layout::{SERVICE_LINK, ms};
 use crate::network::LinkQuality;
 use crate::site::Site;
 use hearth_controller::ClusterState;
@@ -18,8 +18,6 @@ const DISTURBANCE_GRACE_PERIOD: Duration = ms(3000);
 /// The time for which the local daemon or the majority may be missing. It is a third of a lease, which is enough to
 /// replace a daemon.
 const TOLERATED_LEASE_GAP: Duration = ms(130);
-/// The link of the virtual IPs and the ping nodes.
-const SERVICE_LINK: usize = 0;
 /// The interval between two samples.
 const SAMPLE_INTERVAL: Duration = ms(20);
 
@@ -184,13 +182,14 @@ fn is_healthy(site: &Site, node: usize) -> bool {
     let has_good_agents = host.agents.failure_permille == 0 && host.agents.faults.is_empty();
     let is_good = |link: &usize| site.network.quality[*link] == LinkQuality::GOOD;
     let reaches_ping_nodes = host.pingable && (is_good(&SERVICE_LINK) || !site.layout.has_ping_nodes());
-    let has_good_paths = reaches_ping_nodes && host.slot.path == PathMode::Works && host.carrier[SERVICE_LINK];
+    let has_good_paths = reaches_ping_nodes && host.slot.path == PathMode::Works && host.forwards(SERVICE_LINK);
     let has_good_link =
         |from, to| (0..site.layout.links.len()).filter(is_good).any(|link| site.carries_heartbeats(from, to, link));
     // In a split, this node may be on the side that must give way.
     let mut peers = site.nodes().filter(|peer| *peer != node && site.hosts[*peer].is_responsive());
-    let is_connected =
-        peers.all(|peer| site.can_communicate(node, peer) && has_good_link(node, peer) && has_good_link(peer, node));
+    let is_isolated = peers.clone().next().is_none() && site.may_count_as_isolated(node);
+    let is_connected = !is_isolated
+        && peers.all(|peer| site.can_communicate(node, peer) && has_good_link(node, peer) && has_good_link(peer, node));
     is_operational(site, node) && !site.is_shutting_down(node) && has_good_agents && has_good_paths && is_connected
 }
 

@@ -42,6 +42,7 @@ pub fn draw_plan(seed: u64, nodes: Option<usize>) -> CrmPlan {
         uses_overrides: rng.chance(500),
         keeps_promotion_scores: rng.chance(400),
         features: None,
+        environment: Default::default(),
     };
     super::features::add_features_to_plan(&mut plan, &boundaries);
     plan

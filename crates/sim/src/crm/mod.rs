@@ -8,6 +8,7 @@
 mod checker;
 mod design;
 mod draw;
+mod environment;
 mod event;
 mod features;
 mod journal;
@@ -24,6 +25,7 @@ pub use design::{
     TopLevelResource,
 };
 pub use draw::draw_plan;
+pub use environment::{Environment, draw_environment};
 pub use event::{DesignEdit, Episode, MetaFlag, Outage, PlanEvent};
 pub use journal::{ActionResult, AgentAction, Instance, JournalEntry, JournalFact};
 pub use parameters::ServiceParams;

@@ -2,11 +2,12 @@
 
 use super::checker::{JournalChecker, Violation, ViolationKind};
 use super::design::{CrmDesign, Role};
+use super::environment::Environment;
 use super::event::{DesignEdit, Episode, MetaFlag, Outage, PlanEvent};
 use super::journal::{Instance, JournalFact};
 use crate::check::Checkers;
 use crate::faults::features::{self, Features};
-use crate::layout::{Layout, LinkKind, ms};
+use crate::layout::{Layout, LinkKind, SERVICE_LINK, ms};
 use crate::{Act, FeatureAct, Mutant, Rng, RunHashes, Simulator, timeline};
 use hearth_api::{Request, ResourceAction, Status};
 use hearth_types::Timestamp;
@@ -41,6 +42,8 @@ pub struct CrmPlan {
     pub keeps_promotion_scores: bool,
     /// The optional features. If they include `hearth apply`, it replaces the other ways to edit.
     pub features: Option<Features>,
+    /// The network and the protection.
+    pub environment: Environment,
 }
 
 /// The result of a run.
@@ -122,6 +125,7 @@ impl PlanPlayer<'_> {
         let text = plan.design.distorted_by(mutant).text();
         let mut layout = new_layout(plan.design.nodes, plan.driver_monitors);
         layout.batches_results = Rng::new(plan.seed, "batches").chance(300);
+        plan.environment.apply_to_layout(&mut layout);
         layout.keeps_promotion_scores = plan.keeps_promotion_scores;
         if let Some(features) = &plan.features {
             (layout.ping_nodes, layout.uses_hearth_apply) = (features.ping_nodes, features.uses_hearth_apply);
@@ -281,7 +285,7 @@ impl PlanPlayer<'_> {
                 let node = *self.rng.pick(&self.running_daemons());
                 self.world.act(&Act::Clear(node));
             }
-            PlanEvent::PowerOff(node) => self.world.act(&Act::PowerOff(*node)),
+            PlanEvent::PowerOff(node) => self.cut_power(*node),
             PlanEvent::Stop(node) => self.world.act(&Act::Stop(*node)),
             PlanEvent::RestartDaemon(node) => {
                 self.world.act(&Act::Kill(*node));
@@ -291,14 +295,7 @@ impl PlanPlayer<'_> {
             PlanEvent::Outage(outage) => self.cause_outage(*outage),
             PlanEvent::Return => {
                 self.world.act(&Act::Heal);
-                let stagger = *self.rng.pick(&[ms(0), ms(0), ms(400)]);
-                for node in nodes {
-                    if !self.world.site.hosts[node].is_responsive() {
-                        self.world.act(&Act::Start(node));
-                        let pause = self.rng.duration(ms(0), stagger);
-                        self.advance(pause);
-                    }
-                }
+                self.start_stopped_nodes();
             }
             PlanEvent::DesignEdit(edits) => self.apply_edits(edits),
             PlanEvent::Restart(name) => {
@@ -321,6 +318,43 @@ impl PlanPlayer<'_> {
         }
     }
 
+    fn start_stopped_nodes(&mut self) {
+        let site = &self.world.site;
+        let late_port = self.plan.environment.late_port(site.nodes().filter(|node| !site.hosts[*node].powered));
+        late_port.iter().for_each(|(node, _)| self.silence_port(*node));
+
+        let stagger = *self.rng.pick(&[ms(0), ms(0), ms(400)]);
+        for node in self.world.site.nodes() {
+            if !self.world.site.hosts[node].is_responsive() {
+                self.world.act(&Act::Start(node));
+                let pause = self.rng.duration(ms(0), stagger);
+                self.advance(pause);
+            }
+        }
+
+        if let Some((_, delay)) = late_port {
+            self.advance(delay);
+            self.world.act(&Act::Heal);
+            self.last_activity_at = self.world.site.now;
+        }
+    }
+
+    /// Cuts the power of a node. If neither a fence device nor consent lets its data fail over, the operator confirms the loss.
+    fn cut_power(&mut self, node: usize) {
+        self.world.act(&Act::PowerOff(node));
+        let layout = &self.world.site.layout;
+        if !layout.is_fenced() && !layout.has_consent_for_data() {
+            self.advance(layout.timing.deadtime * 2);
+            self.world.act(&Act::ConfirmOff(1 - node, node));
+            self.last_activity_at = self.world.site.now;
+        }
+    }
+
+    /// Makes the switch port of a node forward nothing until the next [`PlanEvent::Return`].
+    fn silence_port(&mut self, node: usize) {
+        self.world.act(&Act::SilentPort { node, link: SERVICE_LINK, is_silent: true });
+    }
+
     fn cause_outage(&mut self, outage: Outage) {
         let nodes = self.world.site.nodes();
         match outage {
@@ -328,6 +362,7 @@ impl PlanPlayer<'_> {
             Outage::LostMajority(survivor) => {
                 nodes.filter(|node| *node != survivor).for_each(|node| self.world.act(&Act::PowerOff(node)));
             }
+            Outage::Partition(node) if self.plan.environment.has_silent_ports => self.silence_port(node),
             Outage::Partition(node) => self.world.act(&Act::Split(vec![node])),
             Outage::StopAll(node) => self.world.act(&Act::Feature(node, FeatureAct::StopAll)),
             Outage::Shutdown(first, pause) => {

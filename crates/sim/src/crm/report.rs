@@ -57,5 +57,6 @@ pub fn format_failure_report(plan: &CrmPlan, outcome: &PlanOutcome) -> String {
     let (text, log) = (plan.design.text(), &outcome.log);
     let haresources =
         plan.features.map(|features| format!("haresources:\n\n{}\n", features.haresources(0))).unwrap_or_default();
-    format!("{violations}\n{haresources}resources.crm{note}:\n\n{text}\nEvents (====) and agent actions:\n\n{log}")
+    let environment = plan.environment;
+    format!("{violations}\n{environment:?}\n\n{haresources}resources.crm{note}:\n\n{text}\nEvents (====) and agent actions:\n\n{log}")
 }

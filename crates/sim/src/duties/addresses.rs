@@ -95,7 +95,7 @@ impl Simulator {
         }
 
         let host = &self.site.hosts[node];
-        let mode = if host.carrier[0] { host.programs.provider } else { ProgramMode::Fails };
+        let mode = if host.forwards(0) { host.programs.provider } else { ProgramMode::Fails };
         let assumes_assignment = self.site.mutant == Some(Mutant::NeverRequestsAddress);
         match (call, mode) {
             (ProviderCall::Where, ProgramMode::Fails) => ProviderResponse::Query(Err("503".into())),

@@ -223,7 +223,7 @@ pub(crate) fn add_features(mut run: Run, is_sparse: bool) -> Run {
 }
 
 /// Returns steps that pause only after the last act.
-fn steps_with_final_pause(acts: Vec<Act>, pause: Duration) -> Vec<Step> {
+pub(super) fn steps_with_final_pause(acts: Vec<Act>, pause: Duration) -> Vec<Step> {
     let last = acts.len().saturating_sub(1);
     let step = |(index, act)| Step { act, wait: if index == last { pause } else { Duration::ZERO } };
     acts.into_iter().enumerate().map(step).collect()

@@ -1,6 +1,7 @@
 //! Combinations of faults that a uniform random choice would rarely produce, or would not keep for long enough.
 
 pub(crate) mod direct_cable;
+pub(crate) mod environment;
 pub(crate) mod features;
 pub(crate) mod flapping;
 pub(crate) mod node_list;

@@ -17,7 +17,7 @@ pub fn serves(site: &Site, node: usize, id: &ResourceId) -> bool {
 
 /// Checks an expectation. The forms are `RESOURCE on NODE`, `RESOURCE nowhere`, `RESOURCE started N on NODE`, `gap at
 /// most SPAN`, `gap at least SPAN`, `no overlap`, `overlap at most SPAN`, `event NAME [of SUBJECT]`, `no event NAME [of
-/// SUBJECT]`, `no alarm` and `well`.
+/// SUBJECT]`, `no alarm`, `health HEALTH on NODE` and `well`.
 ///
 /// # Errors
 /// Returns an error that describes the actual state if the expectation does not hold, or if it cannot be parsed.
@@ -43,6 +43,11 @@ pub fn verify_expectation(world: &Simulator, arguments: &str) -> Result<(), Scen
             require(overlap <= act::parse_duration(duration)?, format!("two machines answered for {overlap:?}"))
         }
         ["well"] => require(check::health_problem(site).is_none(), describe_health(world)),
+        ["health", expected, "on", name] => {
+            let status = site.status(find_node(&site.layout, name)?);
+            let (health, summary) = status.map(|status| (status.health, status.summary)).unwrap_or_default();
+            require(health == expected, format!("the health is `{health}`: {summary}"))
+        }
         ["event", name] => require(count_events(site, name, None) > 0, format!("nobody told `{name}`")),
         ["event", name, "of", subject] => {
             require(count_events(site, name, Some(subject)) > 0, format!("nobody told `{name}` of {subject}"))

@@ -91,6 +91,7 @@ impl ScenarioSetup {
             "ping_nodes" => layout.ping_nodes = parse_bool(argument()?)?,
             "own_pings" => layout.pings_members = parse_bool(argument()?)?,
             "shared_disk" => layout.shared_disk = parse_bool(argument()?)?,
+            "stonith" if arguments == ["null"] => (layout.stonith, layout.null_device) = (true, true),
             "stonith" => layout.stonith = parse_bool(argument()?)?,
             "supplies" => {
                 layout.supplies = match argument()? {
@@ -99,7 +100,10 @@ impl ScenarioSetup {
                     _ => return Err(scenario_error("supplies: both must work, or each counts")),
                 }
             }
-            "unfenced_takeover" => layout.unfenced = parse_bool(argument()?)?,
+            "unfenced_takeover" if layout.names.len() > 2 && !layout.adds_node && arguments == ["yes"] => layout.unfenced_majority = true,
+            "quorum" => layout.without_majority = !parse_bool(argument()?)?,
+            "unfenced_takeover" => layout.unfenced_takeover = Some(parse_bool(argument()?)?),
+            "default_router" => layout.default_router = parse_bool(argument()?)?,
             "auto_failback" => layout.auto_failback = parse_bool(argument()?)?,
             "gate" => layout.gate = parse_bool(argument()?)?,
             "sealed" => layout.authenticates_packets = parse_bool(argument()?)?,

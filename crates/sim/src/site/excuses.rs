@@ -1,5 +1,6 @@
 //! The situations that currently permit two owners. [`crate::excuse`] updates them.
 
+use crate::layout::Layout;
 use hearth_types::{EpochName, Incarnation, MessageNumber, ResourceId, ResourceKind, ResourceSpec, Timestamp};
 use hearth_wire::Heartbeat;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +28,10 @@ pub struct Excuses {
     pub allows_two_scripts: bool,
     /// True if two nodes may mount a file system.
     pub(crate) allows_two_mounts: bool,
+    /// True if two nodes may use the same data although no operator has accepted that, because a proof was false.
+    pub(crate) allows_two_data_owners: bool,
+    /// True if ha.cf has `unfenced_takeover yes`. Only then do the excuses for scripts and file systems cover data.
+    has_consent_for_data: bool,
     /// The resources that were started by hand.
     pub started_by_hand: BTreeSet<ResourceId>,
     /// The resources whose agent has ever reported a false status. This does not permit two owners; it only explains
@@ -53,8 +58,9 @@ pub struct Excuses {
 }
 
 impl Excuses {
-    pub(crate) fn new(nodes: usize) -> Excuses {
-        Excuses { reached_ping: vec![false; nodes], ..Excuses::default() }
+    pub(crate) fn new(layout: &Layout) -> Excuses {
+        let (reached_ping, has_consent_for_data) = (vec![false; layout.names.len()], layout.has_consent_for_data());
+        Excuses { reached_ping, has_consent_for_data, ..Excuses::default() }
     }
 
     /// Records that a node of a pair has received a heartbeat from its peer. A late copy from a slow serial line is not
@@ -95,6 +101,7 @@ impl Excuses {
     pub fn permits_two_owners(&self, spec: &ResourceSpec) -> bool {
         match spec.kind {
             ResourceKind::Address(_) => self.allows_two_addresses,
+            _ if !self.has_consent_for_data && spec.holds_data() => self.allows_two_data_owners,
             ResourceKind::Filesystem { .. } => self.allows_two_mounts,
             _ => self.allows_two_scripts,
         }
@@ -119,7 +126,7 @@ impl Excuses {
     pub(crate) fn on_epoch_founded(&mut self, epoch: &EpochName, is_pair: bool, is_unaware_of_other_epoch: bool) {
         let forbidden = !is_unaware_of_other_epoch && (is_pair || !self.state_was_lost);
         if self.founded_epochs.insert(epoch.clone()) && self.founded_epochs.len() > 1 && !forbidden {
-            self.allows_two_addresses = true;
+            (self.allows_two_addresses, self.allows_two_data_owners) = (true, true);
             (self.allows_two_scripts, self.allows_two_mounts) = (true, true);
             self.is_fully_observed = false;
             self.episode += 1;
@@ -127,8 +134,9 @@ impl Excuses {
     }
 
     /// Excuses two owners because no other node can know that `node` is still running resources, as with a paused
-    /// virtual machine.
-    pub(crate) fn excuse_undetectable_owner(&mut self, node: usize) {
+    /// virtual machine. `is_proof_false` is true if the other nodes may even have proof that it has stopped.
+    pub(crate) fn excuse_undetectable_owner(&mut self, node: usize, is_proof_false: bool) {
+        self.allows_two_data_owners |= is_proof_false;
         self.undetectable_owners.insert(node);
         if !self.allows_two_addresses {
             self.episode += 1;

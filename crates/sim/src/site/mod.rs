@@ -11,6 +11,7 @@ use crate::host::Host;
 use crate::layout::{Layout, LinkKind};
 use crate::network::Network;
 use crate::rng::Rng;
+use crate::third_machines::RouterMode;
 use excuses::Excuses;
 use hearth_api::{Request, Status};
 use hearth_config::Config;
@@ -46,6 +47,8 @@ pub struct Site {
     pub hosts: Vec<Host>,
     /// The links between the hosts.
     pub network: Network,
+    /// The behaviour of the default router, if the layout has one.
+    pub router: RouterMode,
     /// The disk that all hosts share.
     pub shared_disk: SharedDisk,
     /// The nodes that have a key to write to the service disks; `None` if no key is needed.
@@ -86,6 +89,7 @@ pub(crate) fn node_config_with_mutant(layout: &Layout, node: usize, variant: usi
     let resources = config.resources.groups.iter_mut().flat_map(|group| &mut group.resources);
     let services = resources.filter(|spec| spec.kind == ResourceKind::Script && !spec.is_promoted_role());
     match mutant {
+        Some(Mutant::AssumesConsent) => config.cluster.unfenced_takeover = Some(true),
         Some(Mutant::WitnessRuns) => config.resources.witnesses.clear(),
         Some(Mutant::ForgetsStateless) => {
             services.for_each(|spec| _ = spec.exclusive_objects.insert(format!("script:{}", spec.id)))
@@ -126,7 +130,8 @@ impl Site {
             }
 
             let host_rng = Rng::new(seed, &format!("machine {node}"));
-            let mut host = Host::new(config, Clock::boot(Timestamp::ZERO, rate), layout.links.len(), host_rng);
+            let probe_rng = Rng::new(seed, &format!("third machines {node}"));
+            let mut host = Host::new(config, Clock::boot(Timestamp::ZERO, rate), layout.links.len(), host_rng, probe_rng);
             host.agents.trusts_status = mutant == Some(Mutant::TrustsStatus);
             host
         };
@@ -135,7 +140,8 @@ impl Site {
         Site {
             now: Timestamp(1_000_000),
             network: Network::new(layout.links.clone(), hosts.len(), seed),
-            excuses: Excuses::new(hosts.len()),
+            router: RouterMode::Works,
+            excuses: Excuses::new(&layout),
             hosts,
             shared_disk: SharedDisk::new(&layout.names),
             disk_keys: None,
@@ -231,10 +237,10 @@ impl Site {
     /// Returns true if a link physically carries packets in one direction, regardless of the daemons.
     pub fn reaches(&self, from: usize, to: usize, link: usize) -> bool {
         let (sender, receiver) = (&self.hosts[from], &self.hosts[to]);
-        let has_carrier = sender.carrier[link] && receiver.carrier[link];
+        let is_connected = sender.forwards(link) && receiver.forwards(link);
         sender.is_kernel_running()
             && receiver.is_kernel_running()
-            && has_carrier
+            && is_connected
             && self.network.is_uncut(from, to, link)
     }
 
@@ -317,7 +323,8 @@ impl Site {
         let is_separated = |node: usize| {
             let host = &self.hosts[node];
             let is_cut_off_from = |other: usize| self.hosts[other].powered && !self.can_communicate(node, other);
-            host.powered && (!host.is_responsive() || (node + 1..self.hosts.len()).any(is_cut_off_from))
+            let has_fault = !host.is_responsive() || host.silent_ports.contains(&true);
+            host.powered && (has_fault || (node + 1..self.hosts.len()).any(is_cut_off_from))
         };
         self.excuses.is_active()
             || (!self.is_fully_connected() && self.nodes().any(is_separated))
@@ -330,7 +337,7 @@ impl Site {
         let mut powered = self.hosts.iter().filter(|host| host.powered);
         let wrong_key = self.hosts.iter().find(|host| host.powered).is_some_and(|host| host.uses_wrong_key);
         let has_uncut_links = !self.layout.links.is_empty() && self.network.cut.is_empty();
-        let can_receive = |host: &Host| !host.drops_heartbeats && !host.port_taken && !host.carrier.contains(&false);
+        let can_receive = |host: &Host| !host.drops_heartbeats && !host.port_taken && host.has_working_ports();
         has_uncut_links
             && powered.all(|host| host.is_responsive() && host.uses_wrong_key == wrong_key && can_receive(host))
     }

@@ -228,6 +228,7 @@ fn is_periodic_input(input: &Input) -> bool {
         Input::Packet { message: Message::Heartbeat(_), .. }
             | Input::Deadline
             | Input::PingAnswered { .. }
+            | Input::ThirdMachinesProbed(_)
             | Input::AddressProbesSent { .. }
     )
 }

@@ -264,6 +264,7 @@ impl Simulator {
         self.note_wire_version(node);
         self.start_duties(node);
         self.load_key(node);
+        self.configure_third_machine_probes(node);
         for link in 0..self.site.layout.links.len() {
             self.report_carrier(node, link);
         }

@@ -97,7 +97,7 @@ pub(super) fn is_cluster_stable(site: &Site) -> bool {
     };
     let is_connected = |node: usize| {
         let host = &site.hosts[node];
-        let has_links = !host.carrier.contains(&false) && !host.drops_heartbeats && !host.port_taken;
+        let has_links = host.has_working_ports() && !host.drops_heartbeats && !host.port_taken;
         has_links && host.pending_resets == 0 && host.uses_wrong_key == site.hosts[0].uses_wrong_key
     };
     let is_member = |node: usize| epoch(node).is_some() && epoch(node) == epoch(0) && !site.is_shutting_down(node);

@@ -24,7 +24,7 @@ const TAKEOVER_TIME: Duration = ms(1500);
 pub fn layout(tiebreaker: bool) -> Layout {
     let mut layout = Layout::new(2);
     layout.tiebreaker = tiebreaker;
-    layout.unfenced = !tiebreaker;
+    layout.unfenced_takeover = tiebreaker.then_some(false);
     layout.variants =
         vec![vec![group(&["a"], vec![address("10.0.0.50"), script("web")]), group(&["b"], vec![address("10.0.0.51")])]];
     layout

@@ -16,7 +16,7 @@ const FENCED_TAKEOVER_TIMEOUT: Duration = ms(2500);
 
 fn cluster_with_fencing(count: usize, supplies: PowerSupplies) -> TestCluster {
     TestCluster::with_layout(count, vec![group(&["a"], vec![address(IP)])], |layout| {
-        (layout.stonith, layout.unfenced, layout.supplies) = (true, false, supplies);
+        (layout.stonith, layout.supplies) = (true, supplies);
         (layout.fence_agents, layout.timing.initdead) = (true, INITDEAD);
     })
 }

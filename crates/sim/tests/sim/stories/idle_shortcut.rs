@@ -23,7 +23,7 @@ fn first_difference(run: &Run) -> String {
 
 fn assert_same_traces(seeds: std::ops::Range<u64>, nodes: Option<usize>) {
     for seed in seeds {
-        let run = draw_run(seed, nodes);
+        let run = hearth_sim::swarm::draw_environment(draw_run(seed, nodes));
         let (with_shortcut, without_shortcut) = (run_traced(&run, false, false).0, run_traced(&run, true, false).0);
         assert!(with_shortcut == without_shortcut, "seed {seed} of {nodes:?} nodes:\n{}", first_difference(&run));
     }
@@ -58,7 +58,7 @@ fn start_pair(seed: u64) -> Simulator {
         0 => layout.tiebreaker_disk = true,
         1 => (layout.shared_disk, layout.watchdog, layout.fence_timeout) = (true, Some(ms(3000)), ms(10_000)),
         2 => (layout.supplies, layout.fence_timeout) = (PowerSupplies::BothRequired, ms(6000)),
-        _ => (layout.unfenced, layout.self_fence, layout.alerts) = (true, Some(ms(3000)), true),
+        _ => (layout.unfenced_takeover, layout.self_fence, layout.alerts) = (None, Some(ms(3000)), true),
     }
 
     let group_a = group(&["a"], vec![address("10.0.0.50"), script("web")]);

@@ -88,7 +88,7 @@ fn build_pair(permit: Permit, state: InitialState) -> Option<Simulator> {
     let mut layout = Layout::new(2);
     layout.timing.keepalive = ms(100);
     layout.variants = vec![vec![group(&["a"], vec![address("10.0.0.50"), script("web")])]];
-    layout.unfenced = permit == Permit::Unfenced;
+    layout.unfenced_takeover = (permit != Permit::Unfenced).then_some(false);
     layout.tiebreaker = permit == Permit::Ping;
     layout.stonith = permit == Permit::Fenced;
 

@@ -16,7 +16,7 @@ const REQUERY_START_TIMEOUT: Duration = ms(7500);
 /// Returns a pair in which a fenced node stays off.
 fn fenced_pair() -> TestCluster {
     let mut cluster = TestCluster::with_layout(2, vec![group(&["a"], vec![address(IP)])], |layout| {
-        (layout.stonith, layout.unfenced, layout.fence_agents, layout.starts_without_peer) = (true, false, true, true);
+        (layout.stonith, layout.fence_agents, layout.starts_without_peer) = (true, true, true);
         (layout.timing.initdead, layout.fence_timeout) = (INITDEAD, ms(10_000));
     });
     let devices = cluster.site.hosts.iter_mut().flat_map(|host| &mut host.config.cluster.fencing.devices);

@@ -6,11 +6,14 @@
 mod cluster;
 mod crm_cluster;
 mod owner;
+mod script;
 
 mod absent_peer;
 mod agreed_graph;
+mod boots;
 mod clock;
 mod crowd;
+mod data;
 mod databases;
 mod direct_cable;
 mod disk_lock;
@@ -44,6 +47,7 @@ mod restores;
 mod reverts;
 mod rule_mutants;
 mod self_fence;
+mod silent_ports;
 mod slow_decisions;
 mod stateless;
 mod supplies;

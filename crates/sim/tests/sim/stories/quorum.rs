@@ -65,7 +65,7 @@ fn build_cluster(nodes: usize, history: IsolationHistory, permit: PermitSetting,
     layout.links.truncate(1);
     layout.timing.keepalive = ms(100);
     layout.variants = vec![vec![group(&["a"], vec![address(IP)])]];
-    (layout.unfenced, layout.tiebreaker) = (permit.unfenced, permit.ping_reach_mask.is_some());
+    (layout.unfenced_takeover, layout.tiebreaker) = (Some(permit.unfenced), permit.ping_reach_mask.is_some());
     let mut world = Simulator::new(layout, 1, None);
 
     let all: Vec<usize> = (0..nodes).collect();

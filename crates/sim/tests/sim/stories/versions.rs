@@ -28,7 +28,6 @@ fn build_cluster(nodes: usize, before: u32, after: Option<u32>) -> Simulator {
     layout.links.truncate(1);
     layout.timing.keepalive = ms(100);
     layout.variants = vec![vec![group(&["a"], vec![address(IP)])]];
-    (layout.unfenced, layout.tiebreaker) = (nodes == 2, false);
 
     let mut world = Simulator::new(layout, 1, None);
     install_versions(&mut world, nodes, before);

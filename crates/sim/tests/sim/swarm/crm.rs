@@ -4,7 +4,7 @@ use crate::seed_search::search_seeds_in_parallel;
 use crate::seeds::seeds;
 use crate::swarm::runs::requested_node_count;
 use hearth_sim::Mutant;
-use hearth_sim::crm::{CrmPlan, PlanOutcome, ViolationKind, draw_plan, format_failure_report, play_plan, shrink_plan};
+use hearth_sim::crm::{CrmPlan, PlanOutcome, ViolationKind, draw_environment, draw_plan, format_failure_report, play_plan, shrink_plan};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -22,6 +22,10 @@ pub(super) fn save_failure_report(plan: &CrmPlan, outcome: &PlanOutcome) -> Stri
     path
 }
 
+fn draw(seed: u64) -> CrmPlan {
+    draw_environment(draw_plan(seed, requested_node_count()))
+}
+
 /// `HEARTH_SURVEY=1` lists every failing seed instead of shrinking the first.
 #[test]
 fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
@@ -30,7 +34,7 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
     println!("crm seeds {seeds:?}");
 
     let find_failure = |seed| {
-        let outcome = play_plan(&draw_plan(seed, requested_node_count()), None);
+        let outcome = play_plan(&draw(seed), None);
         outcome.has_failed().then_some(outcome)
     };
     let failed: BTreeMap<u64, PlanOutcome> =
@@ -41,14 +45,14 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
         for (seed, violation) in first_failures() {
             println!(
                 "{seed}: {violation} ({})",
-                save_failure_report(&draw_plan(seed, requested_node_count()), &failed[&seed])
+                save_failure_report(&draw(seed), &failed[&seed])
             );
         }
         assert!(failed.is_empty(), "{} seeds failed", failed.len());
     }
 
     if let Some((seed, violation)) = first_failures().next() {
-        let shrunk = shrink_plan(&draw_plan(seed, requested_node_count()), violation.kind);
+        let shrunk = shrink_plan(&draw(seed), violation.kind);
         let outcome = play_plan(&shrunk, None);
         let size = requested_node_count().map_or_else(String::new, |nodes| format!("HEARTH_NODES={nodes} "));
 

@@ -39,11 +39,8 @@ fn is_observable(act: &Act) -> bool {
 
 /// Returns a cluster of haresources after some of the faults and commands that a seed draws.
 fn random_haresources_cluster(seed: u64) -> Simulator {
-    let mut run = if seed.is_multiple_of(2) {
-        draw_run(seed, requested_node_count())
-    } else {
-        draw_sparse(seed, requested_node_count())
-    };
+    let draw = if seed.is_multiple_of(2) { draw_run } else { draw_sparse };
+    let mut run = hearth_sim::swarm::draw_environment(draw(seed, requested_node_count()));
     (run.layout.changing_node, run.layout.adds_node) = (None, false);
     let mut world = Simulator::new(run.layout, seed, None);
     world.power_on_all();

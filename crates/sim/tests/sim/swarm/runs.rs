@@ -5,7 +5,7 @@ use crate::seeds::seeds;
 use hearth_controller::Output;
 use hearth_recording::Replay;
 use hearth_sim::run::Run;
-use hearth_sim::swarm::{draw_direct_cable, draw_odd_scripts, draw_run, draw_sparse, record_run, run};
+use hearth_sim::swarm::{draw_direct_cable, draw_environment, draw_odd_scripts, draw_run, draw_sparse, record_run, run};
 use hearth_sim::{report, shrink};
 use std::ops::Range;
 use std::path::Path;
@@ -57,8 +57,8 @@ fn whatever_fails_odd_scripts_keep_the_same_guarantees() {
 fn assert_seeds_pass(seeds: Range<u64>, draw: fn(u64, Option<usize>) -> Run) {
     let survey = std::env::var("HEARTH_SURVEY").is_ok();
     println!("seeds {seeds:?}");
-    let failed =
-        find_failing_seeds(seeds, |seed| draw(seed, requested_node_count()), None, if survey { usize::MAX } else { 1 });
+    let draw = |seed| draw_environment(draw(seed, requested_node_count()));
+    let failed = find_failing_seeds(seeds, draw, None, if survey { usize::MAX } else { 1 });
 
     if survey {
         for (seed, verdict) in &failed {
@@ -67,7 +67,7 @@ fn assert_seeds_pass(seeds: Range<u64>, draw: fn(u64, Option<usize>) -> Run) {
     }
 
     if let Some((seed, verdict)) = failed.first_key_value() {
-        let shrunk = shrink::shrink(&draw(*seed, requested_node_count()), verdict);
+        let shrunk = shrink::shrink(&draw(*seed), verdict);
         let directory = save_recordings(*seed, &shrunk);
         panic!(
             "{}",
@@ -126,7 +126,7 @@ fn the_same_seed_gives_the_same_trace() {
 #[test]
 fn drawn_actions_round_trip_through_text() {
     for seed in 0..200 {
-        let drawn = draw_run(seed, None);
+        let drawn = draw_environment(draw_run(seed, None));
         for step in &drawn.steps {
             let text = step.act.text(&drawn.layout);
             assert_eq!(hearth_sim::act::parse(&drawn.layout, &text), Ok(step.act.clone()), "seed {seed}: {text}");

@@ -157,7 +157,7 @@ fn no_fault_while_three_nodes_become_a_pair_causes_two_owners() {
     let cases = setups.flat_map(|(owner, fault)| moments.iter().map(move |moment| (owner, fault, *moment)));
 
     for (owner, fault, moment) in cases {
-        let mut cluster = start_three_nodes(owner, |layout| (layout.stonith, layout.unfenced) = (true, false));
+        let mut cluster = start_three_nodes(owner, |layout| layout.stonith = true);
         cluster.request(A, node_remove_request("c"));
         cluster.run(moment);
         fault(&mut cluster);

@@ -33,7 +33,7 @@ fn applied_entry_count(cluster: &TestCluster) -> u64 {
 fn start_pair() -> TestCluster {
     let groups = vec![group(&["a"], vec![address(IP)])];
     // Neither node continues alone without an operator's confirmation.
-    let mut cluster = TestCluster::with_layout(2, groups, |layout| layout.unfenced = false);
+    let mut cluster = TestCluster::with_layout(2, groups, |layout| layout.unfenced_takeover = Some(false));
     cluster.start_all();
     cluster.wait_for(ms(5000), "a serves the address", |cluster| cluster.owner() == Some(A));
     cluster.run(ms(3000));

@@ -55,7 +55,7 @@ fn confirm_off_is_stored_under_a_permit_that_an_older_peer_can_read() {
 
     for before in [None, Some(2), Some(3)] {
         let groups = vec![group(&["a"], vec![address(IP)])];
-        let mut cluster = TestCluster::with_layout(2, groups, |layout| layout.unfenced = false);
+        let mut cluster = TestCluster::with_layout(2, groups, |layout| layout.unfenced_takeover = Some(false));
         [A, B].into_iter().for_each(|node| cluster.install_version(node, before.unwrap_or(3)));
         cluster.start(A);
 
