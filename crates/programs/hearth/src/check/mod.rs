@@ -2,7 +2,7 @@
 //! are interpreted, and predicts the failover times.
 
 mod addresses;
-mod differences;
+pub(crate) mod differences;
 mod directors;
 mod fault;
 pub(crate) mod forecast;
@@ -41,7 +41,7 @@ pub(crate) fn run(options: &CheckOptions, style: &OutputStyle) -> Result<Exit, C
     let mut parsed = hearth_config::parse(&sources, &files::LocalEnvironment::new(directory));
     if let Some(config) = &mut parsed.config {
         hearth_runtime::read_fence_timeouts(&mut config.cluster.fencing);
-        parsed.diagnostics.extend(differences::describe_fencing_differences(config));
+        parsed.diagnostics.extend(differences::describe_differences(config));
         parsed.diagnostics.extend(kernel::probe_gate(config));
         // Add the most serious findings last, so that they appear directly above the summary.
         parsed.diagnostics.extend(files::find_host_conflicts(&sources, config));
@@ -78,15 +78,18 @@ pub(crate) fn run(options: &CheckOptions, style: &OutputStyle) -> Result<Exit, C
         ));
     }
 
+    // The daemon starts such a cluster, but a deployment should not pass before the operator has chosen.
+    let is_unchosen = parsed.diagnostics.iter().any(|diagnostic| diagnostic.code == differences::WAIT_FOR_PROOF);
+    let exit = if is_unchosen { Exit::Negative } else { Exit::Success };
     if options.json {
         write_stdout(&diagnostics_text)?;
-        return Ok(Exit::Success);
+        return Ok(exit);
     }
 
     let text = describe_config(directory, config, (&parsed.diagnostics, &directors), style);
     let separator = if diagnostics_text.is_empty() { "" } else { "\n" };
     write_stdout(&format!("{diagnostics_text}{separator}{text}"))?;
-    Ok(Exit::Success)
+    Ok(exit)
 }
 
 fn count_diagnostics(diagnostics: &[Diagnostic], level: Level) -> usize {
