@@ -120,8 +120,8 @@ fn update_majority_excuses(excuses: &mut Excuses, site: &Site) {
     let layout = &site.layout;
     let powered = || site.nodes().filter(|node| site.hosts[*node].powered);
     let is_split = || powered().any(|node| powered().any(|other| other != node && !site.can_communicate(node, other)));
-    let is_split = (layout.without_majority || layout.unfenced_majority) && is_split();
-    let has_silent_node = layout.unfenced_majority && powered().any(|node| !site.hosts[node].is_responsive());
+    let is_split = (layout.without_majority || layout.allows_unfenced_majority()) && is_split();
+    let has_silent_node = layout.allows_unfenced_majority() && powered().any(|node| !site.hosts[node].is_responsive());
 
     let since = |before: Option<Timestamp>, holds: bool| before.or(Some(site.now)).filter(|_| holds);
     excuses.split_since = since(excuses.split_since, is_split);
@@ -135,7 +135,7 @@ fn update_majority_excuses(excuses: &mut Excuses, site: &Site) {
         excuses.episode += u64::from(!excuses.allows_two_addresses);
         (excuses.allows_two_addresses, excuses.is_fully_observed) = (true, false);
     }
-    if layout.unfenced_majority && excuses.out_of_contact_since.is_some_and(is_long) {
+    if layout.allows_unfenced_majority() && excuses.out_of_contact_since.is_some_and(is_long) {
         excuses.allows_two_scripts = true;
         // File systems wait for as long as the lost node's kernel answers.
         excuses.allows_two_mounts |=

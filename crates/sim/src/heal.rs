@@ -183,8 +183,11 @@ fn confirm_lost_nodes_off(world: &mut Simulator, lost: &[usize], second: usize) 
     let is_majority_lost =
         !world.site.is_pair() && !world.site.layout.without_majority && lost.len() * 2 >= hosts.len();
     let layout = &world.site.layout;
+    let host = &hosts[operator_node];
+    // Without a router, a node that has booted alone cannot tell whether its switch port is forwarding (R-MEM-12).
+    let may_be_outdated = host.has_left_peer || (!layout.default_router && host.last_packet_at <= host.started_at);
     let must_data_wait = world.site.is_pair()
-        && (!layout.has_consent_for_data() || hosts[operator_node].has_left_peer)
+        && (!layout.has_consent_for_data() || may_be_outdated)
         && layout.variants.iter().flatten().any(GroupSpec::holds_data);
     let needs_confirmation = |node: &usize| layout.stonith || is_majority_lost || must_data_wait || cannot_probe(*node);
     let unconfirmed: Vec<usize> = lost.iter().filter(is_off).copied().filter(needs_confirmation).collect();

@@ -88,8 +88,8 @@ pub struct Layout {
     pub tiebreaker_disk: bool,
     /// The value of `unfenced_takeover` in the ha.cf of a pair; `None` if it has no such line.
     pub unfenced_takeover: Option<bool>,
-    /// True if an ha.cf with three or more nodes has `unfenced_takeover yes`.
-    pub unfenced_majority: bool,
+    /// The value of `unfenced_takeover` in an ha.cf with three or more nodes.
+    pub majority_unfenced_takeover: Option<bool>,
     /// True if an ha.cf with three or more nodes has `quorum no`.
     pub without_majority: bool,
     /// True if each node's power switch is a fence device for the other nodes. No weaker protection is configured then.
@@ -189,7 +189,7 @@ impl Layout {
             pings_members: false,
             tiebreaker_disk: false,
             unfenced_takeover: None,
-            unfenced_majority: false,
+            majority_unfenced_takeover: None,
             without_majority: false,
             stonith: false,
             null_device: false,
@@ -236,7 +236,11 @@ impl Layout {
         let allows_weak_permits = node_count <= 2 && !self.prevents_split_brain();
         Permits {
             tiebreaker_ping: allows_weak_permits && self.tiebreaker,
-            unfenced: if node_count > 2 { self.unfenced_majority } else { allows_weak_permits && self.allows_unfenced() },
+            unfenced: if node_count > 2 {
+                self.allows_unfenced_majority()
+            } else {
+                allows_weak_permits && self.allows_unfenced()
+            },
             without_majority: node_count > 2 && self.without_majority,
         }
     }
@@ -246,13 +250,18 @@ impl Layout {
         self.unfenced_takeover != Some(false)
     }
 
-    /// Returns the value of `unfenced_takeover` in an ha.cf that lists `node_count` nodes. It is never `yes` beside a
-    /// protection with which the parser would reject that.
+    /// Returns true if an ha.cf with three or more nodes has `unfenced_takeover yes`.
+    pub fn allows_unfenced_majority(&self) -> bool {
+        self.majority_unfenced_takeover == Some(true)
+    }
+
+    /// Returns the value of `unfenced_takeover` in an ha.cf that lists `node_count` nodes. In a pair, it is never `yes`
+    /// beside a protection with which the parser would reject that.
     pub fn written_unfenced_takeover(&self, node_count: usize) -> Option<bool> {
-        let may_consent = node_count <= 2 && (self.null_device || !self.prevents_split_brain());
-        match node_count > 2 && self.unfenced_majority {
-            true => Some(true),
-            false => self.unfenced_takeover.filter(|is_yes| !is_yes || may_consent),
+        let may_consent = self.null_device || !self.prevents_split_brain();
+        match node_count {
+            3.. => self.majority_unfenced_takeover,
+            _ => self.unfenced_takeover.filter(|is_yes| !is_yes || may_consent),
         }
     }
 

@@ -120,7 +120,8 @@ impl Simulator {
         };
         let delays = [router_delay.filter(|_| has_router), has_ping_node.then_some(Duration::ZERO)];
         // Both the request and its answer can be lost.
-        let delay = delays.into_iter().flatten().filter(|_| !rng.chance(quality.loss) && !rng.chance(quality.loss)).min();
+        let delay =
+            delays.into_iter().flatten().filter(|_| !rng.chance(quality.loss) && !rng.chance(quality.loss)).min();
         Some(delay? + quality.delay * 2 + rng.duration(us(100), us(300)))
     }
 
@@ -130,7 +131,8 @@ impl Simulator {
         let is_open = host.incarnation == incarnation && host.prober.round.is_some() && !host.prober.is_round_answered;
         if is_open && host.is_kernel_running() && host.forwards(SERVICE_LINK) {
             let prober = &mut host.prober;
-            (prober.is_round_answered, prober.has_been_answered, prober.answered_at) = (true, true, Some(self.site.now));
+            (prober.is_round_answered, prober.has_been_answered, prober.answered_at) =
+                (true, true, Some(self.site.now));
             self.feed_input(node, Input::ThirdMachinesProbed(ThirdMachineProbe::Answered));
         }
     }
@@ -187,15 +189,12 @@ impl Site {
         let Some(answered_at) = host.prober.answered_at.filter(|_| host.silent_ports[SERVICE_LINK]) else {
             return false;
         };
-        let is_overruled = |command: &crate::OperatorCommand| {
-            command.node == node && matches!(command.request, hearth_api::Request::ConfirmOff { .. })
-        };
         let since = answered_at.max(host.last_packet_at).max(host.thawed_at);
         self.hosts.len() == 2
             && host.is_responsive()
             && host.last_packet_at.since(answered_at) < SAME_FAULT_WITHIN
             && self.now.since(since) > DETECTION_TIME.max(self.longest_deadtime)
             && !self.excuses.had_duplicate
-            && !self.commands.values().any(is_overruled)
+            && !self.has_confirmed_off(node)
     }
 }

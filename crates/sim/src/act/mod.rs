@@ -242,8 +242,12 @@ const DISK_KEYWORDS: [(&str, DiskMode); 5] = [
     ("full", DiskMode::Full),
 ];
 
-const ROUTER_KEYWORDS: [(&str, RouterMode); 4] =
-    [("works", RouterMode::Works), ("slow", RouterMode::Slow), ("lossy", RouterMode::Lossy), ("fails", RouterMode::Fails)];
+const ROUTER_KEYWORDS: [(&str, RouterMode); 4] = [
+    ("works", RouterMode::Works),
+    ("slow", RouterMode::Slow),
+    ("lossy", RouterMode::Lossy),
+    ("fails", RouterMode::Fails),
+];
 
 const PATH_KEYWORDS: [(&str, PathMode); 4] =
     [("works", PathMode::Works), ("slow", PathMode::Slow), ("hangs", PathMode::Hangs), ("broken", PathMode::Broken)];
@@ -315,7 +319,9 @@ pub fn parse(layout: &Layout, line: &str) -> Result<Act, ScenarioError> {
         "port" => Act::OccupyPort(node(1)?, tail(2) == "taken"),
         "pull" => Act::Pull { node: node(1)?, link: link(2)? },
         "plug" => Act::Plug { node: node(1)?, link: link(2)? },
-        verb @ ("silence" | "forward") => Act::SilentPort { node: node(1)?, link: link(2)?, is_silent: verb == "silence" },
+        verb @ ("silence" | "forward") => {
+            Act::SilentPort { node: node(1)?, link: link(2)?, is_silent: verb == "silence" }
+        }
         "router" => Act::Router(parse_keyword(&ROUTER_KEYWORDS, &tail(1)).ok_or_else(|| unknown_mode("router"))?),
         "loss" => Act::Loss { link: link(1)?, permille: number(2)? as u64 },
         "delay" => Act::Delay { link: link(1)?, delay: parse_duration(tokens.get(2).ok_or_else(invalid)?)? },

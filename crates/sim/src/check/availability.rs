@@ -197,7 +197,11 @@ fn is_failover_promised(site: &Site, group: &GroupSpec, up: &[usize], down: &[us
         let host = &site.hosts[*node];
         // After a boot, a node may have to wait for nodes that it has not heard (R-PAIR-3, R-JOIN-1).
         let has_met = down.iter().all(|other| host.has_been_member_with(*other));
-        has_met && !host.plugged.contains(&false) && !host.drops_heartbeats && !host.port_taken && !site.may_count_as_isolated(*node)
+        has_met
+            && !host.plugged.contains(&false)
+            && !host.drops_heartbeats
+            && !host.port_taken
+            && !site.may_count_as_isolated(*node)
     };
     if !up.iter().all(is_member) || (layout.is_fenced() && !can_fence) {
         return false;

@@ -38,7 +38,8 @@ impl Checker for FailoverTimeChecker {
                 // On the slowest permitted clock, `deadtime` ends 5 % late.
                 let limit = site.longest_deadtime * 105 / 100 + WRITE_MARGIN;
                 if let Some(at) = self.lost_at.take_if(|at| site.now.since(*at) > limit) {
-                    reporter.report(format!("a node lost power at {at}, and its peer has not continued within {limit:?}"));
+                    reporter
+                        .report(format!("a node lost power at {at}, and its peer has not continued within {limit:?}"));
                 }
             }
             _ => {}

@@ -27,7 +27,8 @@ impl Checker for IsolatedOwnerChecker {
 
     fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         // A slow disk can hold back a command that was given earlier.
-        let must_be_passive = |node: usize| site.must_count_as_isolated(node) && site.hosts[node].disk.is_healthy(site.now);
+        let must_be_passive =
+            |node: usize| site.must_count_as_isolated(node) && site.hosts[node].disk.is_healthy(site.now);
         match observation {
             Observation::FenceRequested { node, target } if must_be_passive(*node) => {
                 reporter.report(format!("{} is isolated, and fences {}", site.name(*node), site.name(*target)));

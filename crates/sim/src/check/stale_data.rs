@@ -22,8 +22,8 @@ pub struct StaleDataChecker {
     /// The resources that hold data and have been started.
     data: BTreeSet<ResourceId>,
     used_at: BTreeMap<(usize, ResourceId), Timestamp>,
-    /// True once an operator has confirmed that a node is off, or has restored an outdated disk.
-    is_overruled: bool,
+    /// True once an operator has restored an outdated disk.
+    was_restored: bool,
 }
 
 impl Checker for StaleDataChecker {
@@ -33,10 +33,12 @@ impl Checker for StaleDataChecker {
 
     fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         match observation {
-            Observation::Act(Act::ConfirmOff(..) | Act::Restore(_)) => self.is_overruled = true,
+            Observation::Act(Act::Restore(_)) => self.was_restored = true,
             Observation::Act(_) => self.sample(site),
             Observation::Deadline { .. } if site.now >= self.next_sample_at => self.sample(site),
-            Observation::OpStarted { node, action: OpAction::Start, spec } if self.applies(site) && spec.holds_data() => {
+            Observation::OpStarted { node, action: OpAction::Start, spec }
+                if self.applies(site) && spec.holds_data() =>
+            {
                 self.data.insert(spec.id.clone());
                 let (peer, host) = (1 - node, &site.hosts[*node]);
                 let missed_at = self.used_at.get(&(peer, spec.id.clone())).filter(|at| **at > host.last_packet_at);
@@ -57,7 +59,11 @@ impl Checker for StaleDataChecker {
 impl StaleDataChecker {
     fn applies(&self, site: &Site) -> bool {
         let can_prove_loss = site.layout.powers_off_lost_nodes() && !site.layout.null_device;
-        site.hosts.len() == 2 && !site.layout.has_consent_for_data() && !can_prove_loss && !self.is_overruled
+        site.hosts.len() == 2
+            && !site.layout.has_consent_for_data()
+            && !can_prove_loss
+            && !self.was_restored
+            && !site.nodes().any(|node| site.has_confirmed_off(node))
     }
 
     fn sample(&mut self, site: &Site) {

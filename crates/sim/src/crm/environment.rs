@@ -25,7 +25,8 @@ pub fn draw_environment(mut plan: CrmPlan) -> CrmPlan {
     let mut rng = Rng::new(plan.seed, "environment");
     let default_router = rng.chance(750);
     // The checker accepts no two owners, and an unfenced pair may have them after a split.
-    let has_split = plan.episodes.iter().any(|episode| matches!(episode.event, PlanEvent::Outage(Outage::Partition(_))));
+    let has_split =
+        plan.episodes.iter().any(|episode| matches!(episode.event, PlanEvent::Outage(Outage::Partition(_))));
     let is_unfenced = plan.design.nodes == 2 && !has_split && rng.chance(400);
     let has_late_ports = (default_router || !is_unfenced) && rng.chance(500);
 
@@ -43,6 +44,7 @@ impl Environment {
     pub(super) fn apply_to_layout(&self, layout: &mut Layout) {
         (layout.default_router, layout.stonith) = (self.default_router, !self.is_unfenced);
         layout.unfenced_takeover = self.unfenced_takeover;
+        layout.majority_unfenced_takeover = self.unfenced_takeover.filter(|is_yes| !is_yes);
     }
 
     /// Returns the node whose port is silent while these nodes are booting, and the duration of that fault.

@@ -58,5 +58,7 @@ pub fn format_failure_report(plan: &CrmPlan, outcome: &PlanOutcome) -> String {
     let haresources =
         plan.features.map(|features| format!("haresources:\n\n{}\n", features.haresources(0))).unwrap_or_default();
     let environment = plan.environment;
-    format!("{violations}\n{environment:?}\n\n{haresources}resources.crm{note}:\n\n{text}\nEvents (====) and agent actions:\n\n{log}")
+    format!(
+        "{violations}\n{environment:?}\n\n{haresources}resources.crm{note}:\n\n{text}\nEvents (====) and agent actions:\n\n{log}"
+    )
 }

@@ -39,10 +39,11 @@ pub fn draw_environment(mut run: Run) -> Run {
 fn vary_layout(rng: &mut Rng, layout: &mut Layout) {
     layout.default_router = rng.chance(750);
     // Without the line, a pair continues on silence. That must not become possible where the run relies on waiting.
-    let is_never_pair = layout.names.len() > 2 && layout.changing_node.is_none();
-    if rng.chance(600) && (layout.allows_unfenced() || layout.prevents_split_brain() || is_never_pair) {
+    if rng.chance(600) && (layout.allows_unfenced() || layout.prevents_split_brain()) {
         layout.unfenced_takeover = None;
     }
+
+    layout.majority_unfenced_takeover = layout.majority_unfenced_takeover.or(rng.chance(500).then_some(false));
 
     let is_data = rng.chance(500);
     let resources = layout.variants.iter_mut().flatten().flat_map(|group| &mut group.resources);

@@ -100,7 +100,9 @@ impl ScenarioSetup {
                     _ => return Err(scenario_error("supplies: both must work, or each counts")),
                 }
             }
-            "unfenced_takeover" if layout.names.len() > 2 && !layout.adds_node && arguments == ["yes"] => layout.unfenced_majority = true,
+            "unfenced_takeover" if layout.names.len() > 2 && !layout.adds_node => {
+                layout.majority_unfenced_takeover = Some(parse_bool(argument()?)?)
+            }
             "quorum" => layout.without_majority = !parse_bool(argument()?)?,
             "unfenced_takeover" => layout.unfenced_takeover = Some(parse_bool(argument()?)?),
             "default_router" => layout.default_router = parse_bool(argument()?)?,

@@ -131,7 +131,8 @@ impl Site {
 
             let host_rng = Rng::new(seed, &format!("machine {node}"));
             let probe_rng = Rng::new(seed, &format!("third machines {node}"));
-            let mut host = Host::new(config, Clock::boot(Timestamp::ZERO, rate), layout.links.len(), host_rng, probe_rng);
+            let mut host =
+                Host::new(config, Clock::boot(Timestamp::ZERO, rate), layout.links.len(), host_rng, probe_rng);
             host.agents.trusts_status = mutant == Some(Mutant::TrustsStatus);
             host
         };
@@ -211,6 +212,11 @@ impl Site {
     /// Returns the nodes that are members once the cluster has recovered.
     pub fn final_nodes(&self) -> Vec<usize> {
         self.final_node_list.clone().unwrap_or_else(|| self.nodes().collect())
+    }
+
+    /// Returns true if an operator has ever run `hearth node confirm-off` on this node.
+    pub(crate) fn has_confirmed_off(&self, node: usize) -> bool {
+        self.commands.values().any(|it| it.node == node && matches!(it.request, Request::ConfirmOff { .. }))
     }
 
     /// Returns the name of a node.

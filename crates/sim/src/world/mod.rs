@@ -264,12 +264,12 @@ impl Simulator {
         self.note_wire_version(node);
         self.start_duties(node);
         self.load_key(node);
-        self.configure_third_machine_probes(node);
         for link in 0..self.site.layout.links.len() {
             self.report_carrier(node, link);
         }
         self.report_address_interfaces(node);
         self.report_wall_clock(node);
+        self.configure_third_machine_probes(node);
         if self.site.layout.self_fence.is_some() {
             self.feed_input(node, Input::SelfFenceStatus(Ok(())));
         }

@@ -89,6 +89,8 @@ fn only_the_node_of_a_pair_that_ran_last_starts_alone_and_without_delay() {
     cluster.run(INITDEAD * 2);
     assert_eq!(cluster.owner(), None, "{}", cluster.report());
 
+    // While node a has power, node b must consider that an operator has let it take over (R-MEM-12).
+    cluster.power_off(A);
     cluster.start(B);
     cluster.wait_for(FENCED_TAKEOVER_TIMEOUT, "b serves again", |cluster| cluster.owner() == Some(B));
     cluster.assert_no_violations();

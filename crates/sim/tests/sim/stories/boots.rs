@@ -31,10 +31,17 @@ fn r_mem_12_only_groups_without_data_start_after_a_minute_without_a_network() {
 }
 
 #[test]
-fn r_mem_12_a_node_that_ran_last_starts_alone_if_its_network_works_or_it_has_no_router() {
-    for settings in ["", "default_router no", "stonith yes"] {
+fn r_mem_12_a_node_that_ran_last_starts_alone_if_its_network_works_or_its_peer_is_off() {
+    for settings in ["", "stonith yes", "default_router no; stonith yes; fence_agents yes"] {
         play(&format!("{}; power-off a; start a; run until db on a within 2s", lone_owner(settings)));
     }
+}
+
+#[test]
+fn r_mem_12_without_a_router_only_data_waits_for_a_minute() {
+    let booted = format!("{}; power-off a; start a; run 2s; expect web on a", lone_owner("default_router no"));
+    play(&format!("{booted}; run 56s; expect /srv nowhere; run until db on a within 4s"));
+    play(&format!("{booted}; confirm-off a b; run until db on a within 1s"));
 }
 
 #[test]
@@ -83,14 +90,19 @@ fn r_mem_12_a_former_owner_does_not_start_data_alone_without_consent() {
 
 #[test]
 fn r_mem_12_a_new_node_does_not_start_data_alone() {
-    play(&format!("cluster a b; {GROUPS}; start a; run 5s; expect web on a; expect /srv nowhere; start b; run 5s; expect well"));
+    play(&format!(
+        "cluster a b; {GROUPS}; start a; run 5s; expect web on a; expect /srv nowhere; start b; run 5s; expect well"
+    ));
 }
 
 #[test]
 fn r_mem_12_a_node_that_left_a_running_peer_starts_no_data_alone_even_with_consent() {
     for settings in ["", "unfenced_takeover yes", "unfenced_takeover yes; tiebreaker ping"] {
-        let left = format!("cluster a b; {settings}; {GROUPS}; begin; stop a; run 2s; power-off a; power-off b; start a; run 70s");
-        let waiting = format!("{left}; expect web on a; expect /srv nowhere; power-off a; start a; run 5s; expect /srv nowhere");
+        let left = format!(
+            "cluster a b; {settings}; {GROUPS}; begin; stop a; run 2s; power-off a; power-off b; start a; run 70s"
+        );
+        let waiting =
+            format!("{left}; expect web on a; expect /srv nowhere; power-off a; start a; run 5s; expect /srv nowhere");
         play(&format!("{waiting}; confirm-off a b; run 2s; expect db on a"));
         play(&format!("{waiting}; start b; run 6s; expect well; expect /srv on b; expect /srv started 1 on a"));
     }
@@ -108,9 +120,9 @@ const FENCE_AGENTS: &str = "stonith yes; fence_agents yes";
 #[test]
 fn r_mem_12_a_fenced_node_that_ran_last_does_not_mount_the_disk_of_a_running_peer() {
     play(&format!(
-        "{}; power-off a; start b; run 3s; confirm-off b a; run 2s; expect db on b; split a; start a; run 58s;
-         expect web on b; run 20s; expect /srv on b; expect db on b",
-        lone_owner(FENCE_AGENTS)
+        "cluster a b; {FENCE_AGENTS}; group a 10.0.0.50 Filesystem::/dev/sdb1::/srv::ext4 db; begin; stop b; run 2s; power-off b;
+         power-off a; start b; run 3s; confirm-off b a; run 2s; split a; start a; run 70s; expect /srv on b; heal; run 5s;
+         expect well; expect /srv started 1 on a; expect /srv started 1 on b"
     ));
 }
 
@@ -128,7 +140,7 @@ fn r_mem_12_only_data_keeps_waiting_for_a_peer_that_is_switched_on() {
          expect /srv nowhere",
         lone_owner(FENCE_AGENTS)
     );
-    for remedy in ["power-off b", "confirm-off a b", "heal", "heal; start b"] {
+    for remedy in ["power-off b", "confirm-off a b", "heal; start b"] {
         play(&format!("{waiting}; {remedy}; run until db on a within 12s"));
     }
 }

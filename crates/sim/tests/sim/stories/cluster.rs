@@ -52,7 +52,7 @@ impl DerefMut for TestCluster {
 
 impl TestCluster {
     /// Creates a cluster of `count` nodes, all switched off. A pair has no protection, so either node continues when
-    /// its peer is silent.
+    /// its peer is silent. The operator of a larger cluster has accepted that services wait for a lost node.
     pub fn new(count: usize, groups: Vec<GroupSpec>) -> TestCluster {
         TestCluster::with_layout(count, groups, |_| {})
     }
@@ -62,6 +62,7 @@ impl TestCluster {
         let mut layout = Layout::new(count);
         layout.timing.initdead = ms(2000);
         layout.variants = vec![groups];
+        layout.majority_unfenced_takeover = Some(false);
         configure(&mut layout);
 
         let mut world = Simulator::new(layout, 1, None);

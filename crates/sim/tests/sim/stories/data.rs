@@ -36,14 +36,18 @@ fn r_take_20_a_storage_script_does_not_run_twice_beside_a_silent_owner() {
 #[test]
 fn r_take_20_a_restart_of_the_survivor_does_not_end_the_wait() {
     for restart in ["kill b", "power-off b", "stop b; run 2s", "power-off b; lose-state b"] {
-        play(&format!("cluster a b; {GROUPS}; begin; power-off a; run 2s; {restart}; start b; run 5s; {ONLY_DATA_WAITS}"));
+        play(&format!(
+            "cluster a b; {GROUPS}; begin; power-off a; run 2s; {restart}; start b; run 5s; {ONLY_DATA_WAITS}"
+        ));
     }
 }
 
 #[test]
 fn r_take_20_written_consent_lets_data_fail_over_on_silence() {
     for protection in ["", "tiebreaker ping", "stonith null"] {
-        play(&format!("cluster a b; unfenced_takeover yes; {protection}; {GROUPS}; begin; power-off a; run 4s; expect db on b"));
+        play(&format!(
+            "cluster a b; unfenced_takeover yes; {protection}; {GROUPS}; begin; power-off a; run 4s; expect db on b"
+        ));
     }
 }
 
@@ -68,7 +72,9 @@ fn r_take_20_neither_a_tiebreaker_nor_the_null_device_is_proof() {
 #[test]
 fn r_take_20_the_null_device_does_not_let_a_disk_be_mounted_twice() {
     for nodes in ["a b", "a b c"] {
-        play(&format!("cluster {nodes}; stonith null; {GROUPS}; begin; freeze a; run 8s; expect /srv on a; expect db on a"));
+        play(&format!(
+            "cluster {nodes}; stonith null; {GROUPS}; begin; freeze a; run 8s; expect /srv on a; expect db on a"
+        ));
     }
 }
 
@@ -97,7 +103,9 @@ fn r_take_20_the_loss_of_the_backup_node_does_not_stop_data() {
 #[test]
 fn r_take_20_three_nodes_need_proof_or_consent_too() {
     let cluster = "cluster a b c; group a,b Filesystem::/dev/sdb1::/srv::ext4";
-    play(&format!("{cluster}; begin; power-off a; run 5s; expect /srv nowhere; confirm-off b a; run 2s; expect /srv on b"));
+    play(&format!(
+        "{cluster}; begin; power-off a; run 5s; expect /srv nowhere; confirm-off b a; run 2s; expect /srv on b"
+    ));
     play(&format!("{cluster}; unfenced_takeover yes; begin; power-off a; run 5s; expect /srv on b"));
 }
 
@@ -140,7 +148,9 @@ fn r_take_21_data_returns_to_its_last_user_after_both_nodes_have_booted() {
         "power-off b; run 2s; power-off a; start a; start b",
         "power-off b; run 2s; power-off a; start b; run 4s; start a",
     ] {
-        play(&format!("cluster a b; {GROUPS}; {OWNED_BY_B}; {boots}; run 6s; expect /srv on b; expect /srv started 1 on a"));
+        play(&format!(
+            "cluster a b; {GROUPS}; {OWNED_BY_B}; {boots}; run 6s; expect /srv on b; expect /srv started 1 on a"
+        ));
     }
 }
 
@@ -161,7 +171,8 @@ fn r_take_21_the_return_does_not_pin_a_group() {
 
 #[test]
 fn r_take_21_a_replica_with_an_equal_score_is_not_promoted_when_the_primary_returns() {
-    const CRM: &str = "primitive db ocf:heartbeat:pgsql\nms dbs db\nlocation any dbs rule role=Promoted 1: defined #uname\n";
+    const CRM: &str =
+        "primitive db ocf:heartbeat:pgsql\nms dbs db\nlocation any dbs rule role=Promoted 1: defined #uname\n";
     let promoted = "db:promoted".into();
     for (seed, primary, do_both_boot) in (0..12).map(|seed| (seed, seed as usize % 2, seed % 4 >= 2)) {
         let mut layout = super::crm_cluster::layout(CRM, 2);

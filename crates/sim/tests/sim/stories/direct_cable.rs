@@ -22,6 +22,7 @@ fn pair(configure: impl FnOnce(&mut Layout)) -> TestCluster {
     let groups = vec![group(&["a"], vec![filesystem(DISK), address(IP), script("web")])];
     TestCluster::with_layout(2, groups, |layout| {
         (layout.direct_cable, layout.service_heartbeats) = (true, false);
+        layout.unfenced_takeover = Some(true);
         configure(layout);
     })
 }

@@ -113,7 +113,8 @@ fn a_node_that_ran_alone_resumes_only_if_its_peer_is_off() {
         // The mutant: node a continues as it would without `wait_for_all no`.
         cluster.site.hosts[A].config.cluster.fencing.starts_alone = queries_device;
         cluster.start(A);
-        cluster.run(INITDEAD * 2);
+        // Without `wait_for_all no`, a peer that is on delays the address only for a minute (R-MEM-12).
+        cluster.run(ms(65_000));
         cluster
     };
 

@@ -5,7 +5,8 @@
 use hearth_sim::Mutant;
 use hearth_sim::scenario::play_scenario;
 
-const PAIR_SCENARIO_SETUP: &str = "cluster a b\ngroup a 10.0.0.50 Filesystem::/dev/sdb1::/srv::ext4\nbegin\n";
+const PAIR_SCENARIO_SETUP: &str =
+    "cluster a b\nunfenced_takeover yes\ngroup a 10.0.0.50 Filesystem::/dev/sdb1::/srv::ext4\nbegin\n";
 
 /// Asserts that the correct agent keeps the disk on one node, and that the checker detects two owners with the mutant.
 fn assert_mutant_mounts_twice(acts: &str, mutant: Mutant) {

@@ -26,6 +26,7 @@ pub fn play(scenario: &str) {
 #[track_caller]
 pub fn play_with_mutant(mutant: Mutant, harm: &str, scenario: &str) {
     play(scenario);
-    let failures = Vec::from_iter((0..6).flat_map(|seed| play_scenario(&expand(scenario, seed), Some(mutant)).failures));
+    let failures =
+        Vec::from_iter((0..6).flat_map(|seed| play_scenario(&expand(scenario, seed), Some(mutant)).failures));
     assert!(failures.iter().any(|failure| failure.contains(harm)), "{mutant:?}: {failures:#?}");
 }

@@ -139,7 +139,9 @@ fn a_daemon_that_starts_after_the_deadline_resets_only_if_the_resource_still_run
 
 #[test]
 fn a_daemon_restart_while_the_peer_is_off_causes_no_reset() {
-    let mut world = cluster(2, None, |layout| (layout.self_fence, layout.unfenced_takeover) = (Some(SELF_FENCE_DELAY), Some(false)));
+    let mut world = cluster(2, None, |layout| {
+        (layout.self_fence, layout.unfenced_takeover) = (Some(SELF_FENCE_DELAY), Some(false))
+    });
     world.act(&Act::PowerOff(1));
     world.run(ms(2000));
     world.act(&Act::Kill(0));

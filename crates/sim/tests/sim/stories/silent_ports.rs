@@ -69,7 +69,9 @@ fn r_mem_11_a_router_that_failed_earlier_does_not_prevent_a_failover() {
 
 #[test]
 fn r_mem_11_a_failing_router_does_not_disturb_a_healthy_pair() {
-    play(&format!("{PAIR}; begin; router fails; run 10s; router works; run 3s; expect no alarm; expect web started 1 on a"));
+    play(&format!(
+        "{PAIR}; begin; router fails; run 10s; router works; run 3s; expect no alarm; expect web started 1 on a"
+    ));
 }
 
 #[test]
@@ -112,7 +114,9 @@ fn r_mem_11_a_node_takes_over_once_its_network_has_returned_without_the_peer() {
 
 #[test]
 fn r_mem_11_a_second_heartbeat_path_prevents_isolation() {
-    play(&format!("{PAIR}; begin; silence a 0; run 5s; expect no event isolated; heal; run 2s; expect web started 1 on a"));
+    play(&format!(
+        "{PAIR}; begin; silence a 0; run 5s; expect no event isolated; heal; run 2s; expect web started 1 on a"
+    ));
 }
 
 #[test]

@@ -205,7 +205,8 @@ fn quorum_no_has_no_effect_while_a_resource_needs_a_majority() {
 fn an_unfenced_majority_takes_a_file_system_over_only_from_a_silent_host() {
     let mut groups = database_groups();
     groups.push(group(&["b"], vec![script("mail")]));
-    let mut cluster = TestCluster::with_layout(3, groups, |layout| layout.unfenced_majority = true).start_serving();
+    let mut cluster =
+        TestCluster::with_layout(3, groups, |layout| layout.majority_unfenced_takeover = Some(true)).start_serving();
     let runs_elsewhere =
         |cluster: &TestCluster, resource| [A, C].iter().any(|node| cluster.is_running(*node, resource));
 
@@ -273,7 +274,10 @@ fn random_faults_without_quorum_leave_a_cluster_that_heals() {
 
 #[test]
 fn random_faults_of_an_unfenced_majority_leave_a_cluster_that_heals() {
-    assert_runs_pass(seeds(0..60).filter_map(|seed| draw_unfenced_run(seed, |layout| layout.unfenced_majority = true)));
+    assert_runs_pass(
+        seeds(0..60)
+            .filter_map(|seed| draw_unfenced_run(seed, |layout| layout.majority_unfenced_takeover = Some(true))),
+    );
 }
 
 #[test]

@@ -4,7 +4,9 @@ use crate::seed_search::search_seeds_in_parallel;
 use crate::seeds::seeds;
 use crate::swarm::runs::requested_node_count;
 use hearth_sim::Mutant;
-use hearth_sim::crm::{CrmPlan, PlanOutcome, ViolationKind, draw_environment, draw_plan, format_failure_report, play_plan, shrink_plan};
+use hearth_sim::crm::{
+    CrmPlan, PlanOutcome, ViolationKind, draw_environment, draw_plan, format_failure_report, play_plan, shrink_plan,
+};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -43,10 +45,7 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
 
     if survey {
         for (seed, violation) in first_failures() {
-            println!(
-                "{seed}: {violation} ({})",
-                save_failure_report(&draw(seed), &failed[&seed])
-            );
+            println!("{seed}: {violation} ({})", save_failure_report(&draw(seed), &failed[&seed]));
         }
         assert!(failed.is_empty(), "{} seeds failed", failed.len());
     }

@@ -5,7 +5,9 @@ use crate::seeds::seeds;
 use hearth_controller::Output;
 use hearth_recording::Replay;
 use hearth_sim::run::Run;
-use hearth_sim::swarm::{draw_direct_cable, draw_environment, draw_odd_scripts, draw_run, draw_sparse, record_run, run};
+use hearth_sim::swarm::{
+    draw_direct_cable, draw_environment, draw_odd_scripts, draw_run, draw_sparse, record_run, run,
+};
 use hearth_sim::{report, shrink};
 use std::ops::Range;
 use std::path::Path;
