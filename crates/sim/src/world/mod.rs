@@ -269,6 +269,7 @@ impl Simulator {
         }
         self.report_address_interfaces(node);
         self.report_wall_clock(node);
+        self.configure_third_machine_probes(node);
         if self.site.layout.self_fence.is_some() {
             self.feed_input(node, Input::SelfFenceStatus(Ok(())));
         }

@@ -16,7 +16,7 @@ const REQUERY_START_TIMEOUT: Duration = ms(7500);
 /// Returns a pair in which a fenced node stays off.
 fn fenced_pair() -> TestCluster {
     let mut cluster = TestCluster::with_layout(2, vec![group(&["a"], vec![address(IP)])], |layout| {
-        (layout.stonith, layout.unfenced, layout.fence_agents, layout.starts_without_peer) = (true, false, true, true);
+        (layout.stonith, layout.fence_agents, layout.starts_without_peer) = (true, true, true);
         (layout.timing.initdead, layout.fence_timeout) = (INITDEAD, ms(10_000));
     });
     let devices = cluster.site.hosts.iter_mut().flat_map(|host| &mut host.config.cluster.fencing.devices);
@@ -113,7 +113,8 @@ fn a_node_that_ran_alone_resumes_only_if_its_peer_is_off() {
         // The mutant: node a continues as it would without `wait_for_all no`.
         cluster.site.hosts[A].config.cluster.fencing.starts_alone = queries_device;
         cluster.start(A);
-        cluster.run(INITDEAD * 2);
+        // Without `wait_for_all no`, a peer that is on delays the address only for a minute (R-MEM-12).
+        cluster.run(ms(65_000));
         cluster
     };
 
