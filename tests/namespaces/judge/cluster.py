@@ -83,7 +83,8 @@ class Cluster:
         for host in self.hosts:
             result = host.shell("hearth check 2>&1")
             self.report += result.stdout
-            if result.returncode:
+            # With 1, the files are valid, but data waits for proof.
+            if result.returncode not in (0, 1):
                 raise StartFailed(f"hearth check failed on {host.name}: {' '.join(result.stdout.split())}")
 
     def update_carriers(self) -> None:
