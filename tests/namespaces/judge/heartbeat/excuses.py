@@ -17,8 +17,8 @@ EXCUSES = {
     "wait-for-all": Excuse(r"blackout-\S+ (lone-boot unserved|return outage)", lambda _: JOINT_START),
     # The wait of a disk whose node is silent, and its end when that node is back. Only sites with a disk print the name.
     "wait-for-proof": Excuse(
-        r"((power|isolate|cable|kill)-owner|migrate-remove|blackout-\S+) "
-        r"((power|cables|kill|lone-boot) unserved|(return|reconnect) outage)",
+        r"((power|isolate|cable)-owner|migrate-remove|blackout-\S+) "
+        r"((power|cables|lone-boot) unserved|(return|reconnect) outage)",
         lambda _: JOINT_START,
     ),
 }
