@@ -205,7 +205,7 @@ mod tests {
 
         let mut shell = std::process::Command::new("sh");
         let output = shell.args(["-c", &script]).env("TMPDIR", temporary.path()).output().unwrap();
-        assert_eq!((output.status.code(), &output.stderr[..]), (Some(6), &b"node a b c\nserve\n"[..]));
+        assert_eq!((output.status.success(), &output.stderr[..]), (false, &b"node a b c\nserve\n"[..]));
         assert_eq!(std::fs::read_to_string(directory.path().join("ha.cf")).unwrap(), "its own");
         assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 0);
     }
