@@ -30,6 +30,10 @@ impl Cluster {
         }
     }
 
+    pub(crate) fn knows_third_machine(&self) -> bool {
+        self.connectivity.third_machines.is_known(self.any_peer_heard_at(), &self.config().cluster.timing)
+    }
+
     /// Returns the time from which the silence of a peer can count as its loss, because the network has worked for `deadtime`.
     pub(crate) fn network_proven_at(&self) -> Timestamp {
         self.connectivity.third_machines.returned_at() + self.config().cluster.timing.deadtime

@@ -64,9 +64,7 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry, is_edit: bool) {
             (Severity::Info, "node-admitted", node.to_string(), format!("{node} has joined."))
         }
         Entry::Probed { node, .. } => node_probed_event(node),
-        Entry::Forced { node, permit, kept, .. } => {
-            continued_without(node, cluster.decode_permit(*permit), !kept.is_empty())
-        }
+        Entry::Forced { node, permit, kept, .. } => continued_without(node, cluster.decode_permit(*permit), kept),
         Entry::Lost { node, .. } => (Severity::Error, "node-lost", node.to_string(), format!("{node} is down.")),
         Entry::Renew { node, .. } => {
             (Severity::Info, "node-renewed", node.to_string(), format!("{node} was not down and remains a member."))
@@ -105,7 +103,6 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry, is_edit: bool) {
         }
         Entry::Override { change, by: requester, .. } => override_event(change, requester),
         Entry::Report(report) => return report_resource_event(cx, report),
-        // The assignment gives the reason.
         Entry::Move { by, .. } if by == hearth_cib::DATA_RETURN_AUTHOR => return,
         Entry::Move { by: requester, groups, .. } => {
             move_requested_event(&groups.iter().map(label).collect::<Vec<_>>(), requester)
@@ -171,9 +168,9 @@ fn node_probed_event(node: &NodeName) -> (Severity, &'static str, String, String
 fn continued_without(
     node: &NodeName,
     permit: PermitKind,
-    keeps_data: bool,
+    kept: &BTreeSet<ResourceId>,
 ) -> (Severity, &'static str, String, String) {
-    let groups = if keeps_data { "only its groups without data" } else { "its groups" };
+    let groups = if kept.is_empty() { "its groups" } else { "only its groups without data" };
     let text = format!("{node} is down; {groups} can fail over (permit: {permit}).");
     (Severity::Warning, "node-lost", node.to_string(), text)
 }

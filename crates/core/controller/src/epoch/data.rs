@@ -1,4 +1,4 @@
-//! Keeps a node of a pair that has booted from using data that its peer may have used in the meantime (R-MEM-12).
+//! Keeps a node of a pair from using data that its peer may be using, or may have used in the meantime (R-MEM-12, R-TAKE-20).
 
 use crate::cluster::Cluster;
 use crate::cluster::connectivity::third_machines::Reach;
@@ -10,12 +10,13 @@ use crate::lease::participation::may_resume_alone;
 use hearth_cib::{ClusterState, Entry};
 use hearth_fencer::HostProbe;
 use hearth_types::{MembershipGeneration, NodeName, ResourceId, ResourceKind, ResourceSpec, Timestamp};
+use std::collections::BTreeSet;
 
 impl EpochState {
     /// Returns true while a node that has booted must not start groups that hold data, because it cannot tell whether it
     /// would receive the heartbeats of a running peer.
     pub(super) fn must_block_data(&self, cluster: &Cluster, lease: &Lease, fencing: &Fencing, now: Timestamp) -> bool {
-        let is_undecided = !lease.confirmed() || lease.blocks_data;
+        let is_undecided = !lease.confirmed() || lease.blocks_data();
         let Some(peer) = cluster.any_pair_peer().filter(|_| is_undecided && has_booted_alone(cluster, lease)) else {
             return false;
         };
@@ -48,8 +49,9 @@ impl EpochState {
         has_booted_alone(cluster, lease) && fencing.may_be_powered_on(cluster, peer) && !self.is_host_up(cluster, peer)
     }
 
-    /// Returns the entry that keeps a restarted node from using what `peer` may have taken over: the file systems if the
-    /// peer's host is up, and all data if `keeps_data`.
+    /// Returns the entry that keeps this node from starting what `peer` may be starting too: after a restart the file systems
+    /// if the peer's host is up, and with `keeps_data` all data that is not running here. In a split, both sides would
+    /// otherwise start a group that was just moving.
     pub(super) fn unknown_use_entry(
         &self,
         cluster: &Cluster,
@@ -57,22 +59,21 @@ impl EpochState {
         peer: &NodeName,
         keeps_data: bool,
     ) -> Option<Entry> {
-        let is_up = self.is_host_up(cluster, peer);
+        let is_up = !lease.confirmed() && self.is_host_up(cluster, peer);
         let is_in_doubt = |spec: &&ResourceSpec| {
             (is_up && matches!(spec.kind, ResourceKind::Filesystem { .. })) || (keeps_data && spec.holds_data())
         };
-        let is_running_here =
-            |id: &ResourceId| lease.inherited_resources().iter().any(|started| started.spec.id == *id);
+        let running: BTreeSet<&ResourceId> = lease.running_specs().map(|spec| &spec.id).collect();
         let state = cluster.cluster_state()?;
         let ids = state.model.resources().map(|(_, spec)| spec).filter(is_in_doubt).map(|spec| &spec.id);
-        let unflagged = ids.filter(|id| state.active_flag(id, peer).is_none() && !is_running_here(id));
-        doubt_entry(peer, "was down", unflagged.cloned().collect())
+        let unflagged = ids.filter(|id| state.active_flag(id, peer).is_none() && !running.contains(id));
+        doubt_entry(peer, if lease.confirmed() { "has lost contact" } else { "was down" }, unflagged.cloned().collect())
     }
 }
 
-/// Returns true if this daemon has found nothing running, and has received nothing from a peer.
+/// Returns true if this daemon has received nothing from a peer, and has either found nothing running or inherited the wait.
 fn has_booted_alone(cluster: &Cluster, lease: &Lease) -> bool {
-    cluster.any_peer_heard_at().is_none() && lease.inherited_resources().is_empty()
+    cluster.any_peer_heard_at().is_none() && (lease.inherited_resources().is_empty() || lease.blocks_data())
 }
 
 /// Returns true if this node has left a running peer behind, and has not been in a cluster with it since.

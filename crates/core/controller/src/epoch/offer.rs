@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::epoch::EpochState;
 use crate::lease::Lease;
 use hearth_ledger::DivergenceOffer;
-use hearth_types::{EpochName, PermitKind, Timestamp};
+use hearth_types::{EpochName, PermitKind, ResourceSpec, Timestamp};
 
 /// What a node that is using data adds to its connectivity. It outweighs any number of links and ping nodes.
 const DATA_WEIGHT: u32 = 1 << 16;
@@ -27,7 +27,7 @@ impl EpochState {
         let was_isolated = lease.was_isolated(cluster, now);
         let pings = cluster.connectivity().ping_counts(now, cluster.config().cluster.timing.lease()).0;
         let reach = (cluster.connectivity().carrier_count() + u32::from(pings)).max(1);
-        let data_weight = if lease.is_using_data() { DATA_WEIGHT } else { 0 };
+        let data_weight = if lease.running_specs().any(ResourceSpec::holds_data) { DATA_WEIGHT } else { 0 };
 
         let running =
             cluster.cluster_state().map(|state| state.resources_active_on(cluster.local()).cloned().collect());

@@ -72,7 +72,7 @@ impl EpochState {
             may_keep: keep || lease.awaits_confirmation(cluster, now) || cluster.adoptions().is_joining(),
             may_start,
             restart_only: cluster.may_peer_run_unnoticed(now),
-            blocks_data: lease.blocks_data,
+            blocks_data: lease.blocks_data(),
             not_after,
         }
     }

@@ -59,7 +59,7 @@ impl EpochState {
         fencing: &mut Fencing,
     ) -> bool {
         let now = cx.now;
-        lease.blocks_data = self.must_block_data(cx.cluster, lease, fencing, now);
+        lease.set_blocks_data(self.must_block_data(cx.cluster, lease, fencing, now));
         let Some(situation) = self.takeover_situation(cx.cluster, lease) else {
             return self.evaluate_minority(cx, lease, fencing);
         };
@@ -133,7 +133,7 @@ impl EpochState {
         if cx.cluster.cluster_state().is_none() {
             entries.insert(0, cx.cluster.configuration_with_agreed_nodes());
             entries.extend(doubt_entry(peer, "has no saved state", resources_not_released(cx.cluster, permit)));
-        } else if !lease.confirmed() && (!permit.releases_all_resources || permit.keeps_data(cx.cluster)) {
+        } else if permit.keeps_data(cx.cluster) || !(permit.releases_all_resources || lease.confirmed()) {
             entries.extend(self.unknown_use_entry(cx.cluster, lease, peer, permit.keeps_data(cx.cluster)));
         }
 

@@ -56,7 +56,7 @@ impl Fencing {
         out: &mut Vec<Output>,
     ) {
         let (members, deadtime) = (cluster.members(), cluster.config().cluster.timing.deadtime);
-        let is_resuming = may_resume_alone(cluster) && lease.blocks_data;
+        let is_resuming = may_resume_alone(cluster) && lease.blocks_data();
         if cluster.config().cluster.timing.is_initdead_explicit && now < members.boot_deadline() && !is_resuming {
             // After a power failure, a node that is still off may be about to switch on.
             return;

@@ -289,7 +289,7 @@ impl Fencing {
         let may_be_active =
             cluster.cluster_state().is_some_and(|state| state.resources_active_on(node).next().is_some());
         let can_decide = cluster.is_majority_mode() || (cluster.is_sole_voter() && lease.confirmed());
-        if !may_be_active && !lease.blocks_data && can_decide {
+        if !may_be_active && !lease.blocks_data() && can_decide {
             let addresses = Vec::from_iter(overruled.iter().map(ResourceId::as_str)).join(", ");
             let text = match overruled {
                 [] => format!("Nothing is waiting for {node}, so no confirmation is needed."),

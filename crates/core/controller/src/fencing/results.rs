@@ -113,6 +113,11 @@ impl Fencing {
                 );
                 (Severity::Info, "fenced-in-part", text)
             }
+            (FenceProgress::Off, _) if self.is_confirmation_simulated(cluster, node) => (
+                Severity::Warning,
+                "node-fenced",
+                format!("{node} was not fenced: the device `null` switches nothing off."),
+            ),
             (FenceProgress::Off, _) => {
                 (Severity::Warning, "node-fenced", format!("{node} was fenced: confirmed by {devices}."))
             }

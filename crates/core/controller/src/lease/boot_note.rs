@@ -53,6 +53,12 @@ pub(crate) struct BootNote {
     #[serde(default)]
     #[serde(rename = "disk")]
     pub storage_stamp: Option<(NodeIdentity, u64)>,
+    /// Whether a third machine was answering, so that its silence means isolation (R-MEM-11).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub knows_third_machine: bool,
+    /// Whether the groups that hold data were still waiting after the boot (R-MEM-12).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub blocks_data: bool,
 }
 
 fn is_default(timer: &ResetCountdown) -> bool {
@@ -115,7 +121,10 @@ impl Lease {
         fx: &mut Effects,
         (may_fence, fence_target): (bool, Option<NodeName>),
     ) {
-        if !std::mem::take(&mut fx.boot_note_dirty) {
+        let knows_third_machine = !self.is_isolation_overruled && cluster.knows_third_machine();
+        let last = self.last_boot_note.as_ref().map(|note| (note.knows_third_machine, note.blocks_data));
+        let has_changed = last.is_some_and(|last| last != (knows_third_machine, self.blocks_data));
+        if !std::mem::take(&mut fx.boot_note_dirty) && !has_changed {
             return;
         }
 
@@ -141,6 +150,8 @@ impl Lease {
             self_fence: self.self_reset.countdown(),
             tiebreaker: cluster.local_tiebreaker().or_else(|| cluster.peer_only_tiebreaker()),
             storage_stamp: Some((cluster.replica().identity(), cluster.rollback().durable_counter())),
+            knows_third_machine,
+            blocks_data: self.blocks_data,
         };
 
         if self.last_boot_note.as_ref() != Some(&note) {
@@ -174,6 +185,14 @@ mod tests {
     use super::*;
     use hearth_executor::StartedResource;
     use hearth_types::{AgentClass, OnStopFail, ResourceKind, ResourceSpec};
+
+    /// Harm: after an upgrade behind a silent port, the daemon fences its healthy peer or starts outdated data.
+    #[test]
+    fn a_stored_note_about_the_network_keeps_its_form() {
+        let stored = r#"{"started":[],"may_fence":false,"fencing":null,"disk":null,"knows_third_machine":true,"blocks_data":true}"#;
+        let note = BootNote { knows_third_machine: true, blocks_data: true, ..BootNote::default() };
+        assert_eq!(serde_json::from_str::<BootNote>(stored).unwrap(), note);
+    }
 
     /// Harm: every note of a large move serialises all resources again, or a note keeps the text of a changed resource.
     #[test]

@@ -78,7 +78,7 @@ pub(crate) struct Lease {
     third_machine_probes: Option<(Duration, Vec<std::net::IpAddr>)>,
     /// True while no group that holds data may start, because a peer may have used the data since (R-MEM-12).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub blocks_data: bool,
+    blocks_data: bool,
     /// The addresses whose interface has had no carrier for the duration of a lease.
     #[serde(rename = "dark")]
     carrierless_addresses: BTreeSet<ResourceId>,
@@ -163,6 +163,10 @@ impl Lease {
         self.confirmed
     }
 
+    pub(crate) fn blocks_data(&self) -> bool {
+        self.blocks_data
+    }
+
     pub(crate) fn disk_lock(&self) -> &DiskLock {
         &self.disk_lock
     }
@@ -238,7 +242,7 @@ impl Lease {
             awaits_network: false,
             last_isolated_at: None,
             third_machine_probes: None,
-            blocks_data: false,
+            blocks_data: boot_note.blocks_data,
             carrierless_addresses: BTreeSet::new(),
             next_gate_tick_at: Timestamp::ZERO,
             gate_tick_requested: false,
@@ -473,9 +477,14 @@ impl Lease {
         self.started_resources.iter().chain(inherited).any(|started| started.spec.address().is_none())
     }
 
-    /// Returns true if a resource that holds data is running on this node.
-    pub(crate) fn is_using_data(&self) -> bool {
-        self.started_resources.iter().any(|started| started.spec.holds_data())
+    /// Returns the resources that are running on this node. Until it is confirmed, those that the previous daemon left count.
+    pub(crate) fn running_specs(&self) -> impl Iterator<Item = &ResourceSpec> {
+        let started = self.started_resources.iter().map(|started| &started.spec);
+        started.chain(self.inherited_specs().filter(|_| !self.confirmed))
+    }
+
+    pub(crate) fn set_blocks_data(&mut self, blocks_data: bool) {
+        self.blocks_data = blocks_data;
     }
 
     pub(crate) fn watchdog_mut(&mut self) -> &mut Watchdog {

@@ -38,13 +38,21 @@ pub(crate) struct ThirdMachines {
     first_reached_at: Option<Timestamp>,
     /// The time of the last answer, including those that might have come from a peer.
     reached_at: Option<Timestamp>,
-    /// The time of the last answer from a machine that is certainly no peer.
-    known_at: Option<Timestamp>,
+    /// True if a machine has answered that is certainly no peer, and has not been found to have failed by itself.
+    is_known: bool,
+    /// The time since which the known machines have not answered, although packets from others arrive.
+    failing_since: Option<Timestamp>,
     /// The time of the first answer after a silence. A peer's heartbeats could not arrive before it.
     returned_at: Timestamp,
 }
 
 impl ThirdMachines {
+    /// Continues from the previous daemon of this boot, which knew a third machine, or was still waiting for one.
+    pub(crate) fn restore(&mut self, now: Timestamp, is_known: bool, was_waiting: bool) {
+        (self.is_probing, self.expects_answer, self.is_known) = (was_waiting, was_waiting, is_known);
+        (self.first_reached_at, self.reached_at) = (is_known.then_some(Timestamp::ZERO), is_known.then_some(now));
+    }
+
     /// Records a round of probes. `heard_at` is the time of the last packet from any peer, here and below.
     pub(crate) fn record_round(
         &mut self,
@@ -55,6 +63,10 @@ impl ThirdMachines {
     ) {
         self.is_probing = true;
         self.expects_answer |= result == ThirdMachineProbe::Unanswered;
+        // Only a round in which other packets arrive shows that a machine has failed, and not the switch port.
+        let has_contact = result == ThirdMachineProbe::Ambiguous || now < late_at(heard_at, timing);
+        self.is_known = self.is_known(heard_at, timing);
+        self.failing_since = has_contact.then(|| self.failing_since.unwrap_or(now));
         match result {
             ThirdMachineProbe::Unanswered | ThirdMachineProbe::NoTarget => {
                 self.unanswered_rounds = self.unanswered_rounds.saturating_add(1);
@@ -77,17 +89,24 @@ impl ThirdMachines {
         }
         self.unanswered_rounds = 0;
         (self.first_reached_at, self.reached_at) = (self.first_reached_at.or(Some(now)), Some(now));
-        self.known_at = self.reached_at.filter(|_| is_certain).or(self.known_at);
+        if is_certain {
+            (self.is_known, self.failing_since) = (true, None);
+        }
+    }
+
+    /// Returns true if the silence of the third machines would show that the network has failed.
+    pub(crate) fn is_known(&self, heard_at: Option<Timestamp>, timing: &Timing) -> bool {
+        // The margin allows for a lost probe, and for the interval of the ping nodes.
+        let margin = THIRD_MACHINE_INTERVAL.max(timing.keepalive) * 3 / 2;
+        self.is_known && self.failing_since.is_none_or(|since| heard_at.max(self.reached_at) < Some(since + margin))
     }
 
     pub(crate) fn reach(&self, now: Timestamp, heard_at: Option<Timestamp>, timing: &Timing) -> Reach {
         let Some(last_at) = heard_at.max(self.reached_at) else {
             return if self.expects_answer { Reach::NotYet } else { Reach::Unsuspected };
         };
-        // A machine that fell silent while others still answered has failed by itself. The margin allows for one lost probe.
-        let margin = THIRD_MACHINE_INTERVAL.max(timing.keepalive) * 5 / 2;
-        let late_at = heard_at.map_or(Timestamp::ZERO, |at| at + timing.warntime.min(timing.lease()));
-        if !self.is_probing || now < late_at || self.known_at.is_none_or(|at| at + margin < last_at) {
+        let late_at = late_at(heard_at, timing);
+        if !self.is_probing || now < late_at || !self.is_known(heard_at, timing) {
             Reach::Unsuspected
         } else if self.unanswered_rounds >= SILENT_ROUNDS && now.since(last_at) >= timing.lease() {
             Reach::Lost
@@ -116,4 +135,9 @@ impl ThirdMachines {
     pub(crate) fn returned_at(&self) -> Timestamp {
         self.returned_at
     }
+}
+
+/// Returns the time from which the peers count as late.
+fn late_at(heard_at: Option<Timestamp>, timing: &Timing) -> Timestamp {
+    heard_at.map_or(Timestamp::ZERO, |at| at + timing.warntime.min(timing.lease()))
 }
