@@ -81,22 +81,12 @@ fn check_pair_model(threads: usize) -> bool {
         .into_iter()
         .chain(pair::safeguard_searches())
         .chain(pair::data_and_network_violations())
+        .chain(pair::outdated_owner_searches())
     {
         let name = world.name.clone();
         let violation = world.search(1).violation;
         println!("  {name}:\n      {}", violation.as_deref().unwrap_or("NO VIOLATION"));
         passed &= violation.is_some();
-    }
-
-    println!("\nOpen defects of the product's rules:");
-    for world in pair::open_defect_searches() {
-        let name = world.name.clone();
-        let violation = world.search(1).violation;
-        println!(
-            "  {name}:\n      {}",
-            violation.as_ref().map_or("holds".to_owned(), |trace| format!("VIOLATED by {trace}"))
-        );
-        passed &= violation.is_none();
     }
     passed
 }

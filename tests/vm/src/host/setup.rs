@@ -156,6 +156,8 @@ impl ClusterSetup {
                  stonith_host a /usr/sbin/fence_vm pcmk_host_list=b\n\
                  stonith_host b /usr/sbin/fence_vm pcmk_host_list=a\n"
             );
+        } else {
+            text += "unfenced_takeover yes\n";
         }
         text + "node a b\n"
     }

@@ -1,7 +1,7 @@
 //! The searches for resources that hold data (R-TAKE-20), silent switch ports (R-MEM-11) and boots (R-MEM-12).
 
 use super::searches::{CoveredSearch, one_owner_search, with, without};
-use super::world::{Fault, MissingRule, PairModel, Protection, ResourceKind, Safeguard, SafetyProperty, ThirdMachine};
+use super::world::{Fault, PairModel, Protection, ResourceKind, Safeguard, SafetyProperty, ThirdMachine};
 
 /// Returns a search with power losses and only the given further faults.
 fn search_with(
@@ -23,9 +23,7 @@ fn search_with(
 /// Returns a search for two owners of data without the operator's consent, in splits and after daemon crashes.
 fn data_search(protection: Protection, third_machine: ThirdMachine) -> PairModel {
     let faults = [Fault::Split, Fault::DaemonCrash, Fault::ConfirmOff];
-    let world = search_with(SafetyProperty::OneOwner, protection, ResourceKind::Data, third_machine, &faults);
-    // Only one node obtains the disk lock, so only that node can start data that was unassigned.
-    if world.uses_disk_lock() { world } else { assuming(world, MissingRule::UnassignedDataWaits) }
+    search_with(SafetyProperty::OneOwner, protection, ResourceKind::Data, third_machine, &faults)
 }
 
 /// Returns the searches for two owners of data under `protection`. Each adds one group of faults to [`data_search`], because
@@ -89,20 +87,15 @@ fn with_consent(world: PairModel) -> PairModel {
     PairModel { name: format!("{}, with consent", world.name), has_consent: true, ..world }
 }
 
-fn assuming(mut world: PairModel, rule: MissingRule) -> PairModel {
-    world.assumed_rules.push(rule);
-    PairModel { name: format!("{}, assuming {rule:?}", world.name), ..world }
-}
-
-/// Returns the searches that violate their property with the product's rules, each with the rule that would prevent that.
-fn searches_with_missing_rule() -> Vec<(PairModel, MissingRule)> {
+/// Returns the searches with restarted daemons and lost probes, each with the safeguard that makes it hold.
+fn searches_with_safeguard() -> Vec<(PairModel, Safeguard)> {
     let silent_node = || silent_node_search(Protection::Fencing, ThirdMachine::Answering);
     vec![
-        (with(silent_port_search(ResourceKind::Address), Fault::DaemonCrash), MissingRule::RestartKeepsThirdMachine),
-        (with(silent_node(), Fault::DaemonCrash), MissingRule::RestartKeepsThirdMachine),
-        (with(outdated_boot_search(), Fault::RestartWithOtherGroup), MissingRule::RestartKeepsDataBlocked),
-        (with(silent_port_search(ResourceKind::Service), Fault::LostProbe), MissingRule::OnlyProbesDuringContactCount),
-        (with(silent_node(), Fault::Freeze), MissingRule::OnlyProbesDuringContactCount),
+        (with(silent_port_search(ResourceKind::Address), Fault::DaemonCrash), Safeguard::RestartKeepsThirdMachine),
+        (with(silent_node(), Fault::DaemonCrash), Safeguard::RestartKeepsThirdMachine),
+        (with(outdated_boot_search(), Fault::RestartWithOtherGroup), Safeguard::RestartKeepsDataBlocked),
+        (with(silent_port_search(ResourceKind::Service), Fault::LostProbe), Safeguard::OnlyProbesDuringContactCount),
+        (with(silent_node(), Fault::Freeze), Safeguard::OnlyProbesDuringContactCount),
     ]
 }
 
@@ -136,8 +129,8 @@ pub(super) fn large_searches() -> Vec<CoveredSearch> {
         (data_search(Protection::NullDevice, ThirdMachine::Absent), &["unfenced", "data waits"]),
         (late_lock, &["fenced", "resigned"]),
     ];
-    for (world, rule) in searches_with_missing_rule() {
-        searches.push((assuming(world, rule), &["working pair"]));
+    for (world, _) in searches_with_safeguard() {
+        searches.push((world, &["working pair"]));
     }
     // The ping nodes are third machines, so that tiebreaker always has one.
     for (protection, third_machine) in [
@@ -160,7 +153,8 @@ pub fn data_and_network_violations() -> Vec<PairModel> {
     let silent_node = || silent_node_search(Protection::Fencing, ThirdMachine::Answering);
     let failover = || failover_search(Protection::Unfenced, ResourceKind::Service, ThirdMachine::Failing);
 
-    vec![
+    let mut searches = vec![
+        without(data(Protection::Unfenced), Safeguard::UnassignedDataWaits),
         without(data(Protection::Unfenced), Safeguard::DataNeedsProof),
         without(data_search(Protection::Ping, ThirdMachine::Answering), Safeguard::DataNeedsProof),
         without(data(Protection::DiskLock), Safeguard::DataNeedsProof),
@@ -177,23 +171,20 @@ pub fn data_and_network_violations() -> Vec<PairModel> {
         with_consent(data(Protection::Unfenced)),
         with(service(), Fault::LongSilenceAtBoot),
         with(failover(), Fault::CommonPowerLoss),
-    ]
+    ];
+    searches.extend(searches_with_safeguard().into_iter().map(|(world, safeguard)| without(world, safeguard)));
+    searches
 }
 
-/// Returns the searches in which the property should hold, but the product's rules violate it.
-pub fn open_defect_searches() -> Vec<PairModel> {
+/// Returns the searches in which a node that ran alone boots into a split, after an operator has confirmed it as off or has
+/// restored its state. It resumes its data, because it cannot tell this from the boot of the last owner. Each search must find
+/// that violation, which docs/how-to/split-brain.md describes.
+pub fn outdated_owner_searches() -> Vec<PairModel> {
     let data = |protection| data_search(protection, ThirdMachine::Answering);
-    let unassigned_data = |protection| {
-        search_with(SafetyProperty::OneOwner, protection, ResourceKind::Data, ThirdMachine::Answering, &[Fault::Split])
-    };
-
-    let mut searches = Vec::from([Protection::Unfenced, Protection::Ping, Protection::NullDevice].map(unassigned_data));
-    searches.extend(searches_with_missing_rule().into_iter().map(|(world, _)| world));
-    // A node that ran alone resumes with its data, although the peer has taken the data over since.
+    let mut searches = vec![with(data(Protection::DiskLock), Fault::RestoredAloneState)];
     for protection in [Protection::Unfenced, Protection::Ping] {
         searches
             .extend([Fault::ConfirmOffLastOwner, Fault::RestoredAloneState].map(|fault| with(data(protection), fault)));
     }
-    searches.push(with(data(Protection::DiskLock), Fault::RestoredAloneState));
     searches
 }

@@ -1,7 +1,7 @@
 //! Translates the model's state into the inputs of the product's `decide_takeover`, `releases_data` and `FenceTimeSlots`.
 
 use super::state::{PairState, RunState, SavedState};
-use super::world::{DEADTIME_TICKS, LEASE_TICKS, MissingRule, PairModel, Protection, Safeguard, WATCHDOG_TICKS};
+use super::world::{DEADTIME_TICKS, LEASE_TICKS, PairModel, Protection, Safeguard, WATCHDOG_TICKS};
 use hearth_fencer::{
     ClusterSize, DiskLock, FenceTimeSlots, HostProbe, LocalFault, PeerEvidence, PingResult, PolicyMismatch,
     TakeoverDecision, TakeoverPolicy, TakeoverSituation, TimeSlotInputs, decide_takeover, releases_data,
@@ -55,7 +55,7 @@ impl PairModel {
             }
             SavedState::Alone { is_peer_cleared, .. } => is_peer_cleared,
             SavedState::Paired(Some(owner)) => owner == node,
-            SavedState::Paired(None) => !self.assumes(MissingRule::UnassignedDataWaits),
+            SavedState::Paired(None) => !self.enforces(Safeguard::UnassignedDataWaits),
             SavedState::Empty => false,
         };
         // Missed writes only withdraw the consent, and no search for two owners of data has the consent.

@@ -14,7 +14,7 @@ mod third_machine;
 mod tick;
 mod world;
 
-pub use data_and_network::{data_and_network_violations, open_defect_searches};
+pub use data_and_network::{data_and_network_violations, outdated_owner_searches};
 pub use properties::PairSearchResult;
 pub use searches::{CoveredSearch, covered_fault_searches, exception_searches, quick_searches, safeguard_searches};
 pub use world::PairModel;

@@ -28,7 +28,6 @@ pub(super) fn one_owner_search(protection: Protection, resource: ResourceKind, e
         third_machine: ThirdMachine::Absent,
         faults: [&BASIC_FAULTS, extra_faults].concat(),
         omitted_safeguard: None,
-        assumed_rules: Vec::new(),
         fence_timeout: 2,
         extra_lease_ticks: 0,
     }

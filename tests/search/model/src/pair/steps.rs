@@ -2,7 +2,7 @@
 
 use super::state::{FenceCommand, Network, Node, PairState, RunState, SavedState};
 use super::third_machine::{ProbeHistory, Reach};
-use super::world::{Fault, MissingRule, PairModel, Protection, ResourceKind, Safeguard, SafetyProperty, ThirdMachine};
+use super::world::{Fault, PairModel, Protection, ResourceKind, Safeguard, SafetyProperty, ThirdMachine};
 use hearth_fencer::{BlockedResources, PermitEvidence, TakeoverDecision};
 
 /// One transition of the two-node model. A `usize` field is the index of the node that acts or is affected.
@@ -187,13 +187,12 @@ impl PairModel {
             Step::PowerLoss(node) => nodes[node].switch_off(),
             Step::DaemonCrash(node) => {
                 nodes[node].kill_daemon();
-                if !self.assumes(MissingRule::RestartKeepsThirdMachine) {
+                if !self.enforces(Safeguard::RestartKeepsThirdMachine) {
                     nodes[node].probes = ProbeHistory::default();
                 }
             }
             Step::RestartWithOtherGroup(node) => {
-                let stays_blocked =
-                    nodes[node].daemon.blocks_data && self.assumes(MissingRule::RestartKeepsDataBlocked);
+                let stays_blocked = nodes[node].daemon.blocks_data && self.enforces(Safeguard::RestartKeepsDataBlocked);
                 state = self.state_after(&self.state_after(before, Step::DaemonCrash(node)), Step::Run(node));
                 // A daemon that finds anything running does not regard its node as freshly booted.
                 let daemon = &mut state.nodes[node].daemon;

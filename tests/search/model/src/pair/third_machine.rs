@@ -1,7 +1,7 @@
 //! Models what a node concludes about its own network from the replies of a third machine (R-MEM-11, R-MEM-12).
 
 use super::state::{Network, Node, PairState, RunState};
-use super::world::{DEADTIME_TICKS, LEASE_TICKS, MissingRule, PairModel, Safeguard, ThirdMachine};
+use super::world::{DEADTIME_TICKS, LEASE_TICKS, PairModel, Safeguard, ThirdMachine};
 
 /// The ticks by which the peer must outlast the third machine before the third machine counts as failed. One lost probe
 /// is tolerated.
@@ -107,7 +107,7 @@ impl PairModel {
             return ProbeHistory { silence: LEASE_TICKS.min(old.silence + u8::from(is_known)), ..old };
         }
 
-        let added_lag = match self.assumes(MissingRule::OnlyProbesDuringContactCount) {
+        let added_lag = match self.enforces(Safeguard::OnlyProbesDuringContactCount) {
             _ if !self.enforces(Safeguard::ForgetFailedThirdMachine) => 0,
             true => u8::from(has_probed),
             false => old.silence + 1,

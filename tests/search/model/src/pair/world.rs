@@ -159,19 +159,13 @@ pub enum Safeguard {
     DataWaitsForNetwork,
     /// R-MEM-12: a node that has booted assumes that its peer may be using the data, whatever its saved state shows.
     BootedNodeDoubtsState,
-}
-
-/// A rule that the product lacks, and without which a property is violated. Once the product has the rule, it becomes a
-/// [`Safeguard`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MissingRule {
-    /// Data that is assigned to neither node also waits for proof, because the peer may start it as well.
+    /// R-TAKE-20: data that is assigned to neither node also waits for proof, because the peer may start it as well.
     UnassignedDataWaits,
-    /// A restarted daemon knows that the third machine answered its predecessor.
+    /// R-MEM-11: a restarted daemon knows that the third machine answered its predecessor.
     RestartKeepsThirdMachine,
-    /// A restarted daemon keeps holding back data if its predecessor did.
+    /// R-MEM-12: a restarted daemon keeps holding back data if its predecessor did.
     RestartKeepsDataBlocked,
-    /// Only probes that go unanswered while heartbeats arrive count towards the failure of the third machine. The time for
+    /// R-MEM-11: only probes that go unanswered while heartbeats arrive count towards the failure of the third machine. The time for
     /// which the port was silent or the daemon was frozen does not count.
     OnlyProbesDuringContactCount,
 }
@@ -189,7 +183,6 @@ pub struct PairModel {
     pub(super) third_machine: ThirdMachine,
     pub(super) faults: Vec<Fault>,
     pub(super) omitted_safeguard: Option<Safeguard>,
-    pub(super) assumed_rules: Vec<MissingRule>,
     /// A fence command takes effect or fails in less than this many ticks.
     pub(super) fence_timeout: u8,
     /// The lease of node 0 is longer than [`LEASE_TICKS`] by this many ticks. Both nodes have stored that.
@@ -203,10 +196,6 @@ impl PairModel {
 
     pub(super) fn enforces(&self, safeguard: Safeguard) -> bool {
         self.omitted_safeguard != Some(safeguard)
-    }
-
-    pub(super) fn assumes(&self, rule: MissingRule) -> bool {
-        self.assumed_rules.contains(&rule)
     }
 
     /// Returns true if the property concerns only node 0. Its peer then suffers no fault but power losses and splits, which
