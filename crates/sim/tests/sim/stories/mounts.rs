@@ -28,11 +28,12 @@ fn trusting_an_unmount_causes_two_owners() {
     );
 }
 
-/// R-TAKE-4: a restarted daemon probes for the mount, and does not recognise it under the name in the mount table.
+/// R-TAKE-4: a restarted daemon probes for the mount, and does not recognise it under the name in the mount table. Its
+/// service cable is pulled, because the group would otherwise return to it (R-TAKE-21).
 #[test]
 fn an_unrecognised_mount_causes_two_owners() {
     assert_mutant_mounts_twice(
-        "kill a\nunwatched 5s\nstart a\nunwatched 8s\nexpect /srv on a\n",
+        "kill a\nunwatched 5s\npull a 0\nstart a\nunwatched 8s\nexpect /srv on b\n",
         Mutant::ProbesReportStopped,
     );
 }

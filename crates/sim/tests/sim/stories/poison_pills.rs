@@ -14,6 +14,8 @@ const B: usize = 1;
 fn start_pair(seed: u64, mutant: Option<Mutant>) -> Simulator {
     let mut layout = Layout::new(2);
     (layout.shared_disk, layout.watchdog, layout.fence_timeout) = (true, Some(ms(3000)), ms(10_000));
+    // With a router, an owner without its service cable would stop by itself before the pill is written (R-MEM-11).
+    layout.default_router = false;
     layout.variants = vec![vec![group(&["a"], vec![address("10.0.0.50"), script("web")])]];
 
     let mut world = Simulator::with_healthy_cluster(layout, seed, mutant);

@@ -75,7 +75,7 @@ fn r_take_6_a_deaf_node_that_ran_alone_does_not_take_an_address_in_use() {
 
 #[test]
 fn r_take_1_a_node_without_state_does_not_mount_the_disk_of_a_hung_peer() {
-    let scenario = "cluster a b\ngroup a Filesystem::/dev/sdb1::/srv::ext4\nbegin\npower-off b\nlose-state b\nfreeze a\nstart b\n\
+    let scenario = "cluster a b\nunfenced_takeover yes\ngroup a Filesystem::/dev/sdb1::/srv::ext4\nbegin\npower-off b\nlose-state b\nfreeze a\nstart b\n\
                  unwatched 5s\nexpect /srv on a\nexpect no overlap\n";
     assert_prevents("/srv is on a and b", Mutant::IgnoresProbeResponses, scenario);
 }
@@ -89,7 +89,7 @@ fn r_pair_1_a_fence_device_that_proves_nothing_permits_no_takeover() {
 
 #[test]
 fn r_pair_2_an_isolated_owner_does_not_fence_its_healthy_peer() {
-    let scenario = "cluster a b\nstonith yes\ngroup a 10.0.0.50\nbegin\npull a 0\npull a 1\nunwatched 5s\n\
+    let scenario = "cluster a b\nstonith yes\ndefault_router no\ngroup a 10.0.0.50\nbegin\npull a 0\npull a 1\nunwatched 5s\n\
                  expect no event node-fenced of b\nexpect 10.0.0.50 on b\n";
     assert_prevents("node-fenced", Mutant::HidesCarrier, scenario);
 }

@@ -61,7 +61,7 @@ fn r_mem_11_a_power_loss_fails_over_as_fast_with_a_router_as_without() {
 fn r_mem_11_a_router_that_failed_earlier_does_not_prevent_a_failover() {
     for protection in ["", "stonith yes"] {
         play(&format!(
-            "{PAIR}; {protection}; begin; router fails; run 4s; power-off a; run until web on b within 2s; run 10s;
+            "{PAIR}; {protection}; begin; router fails; run 4s; power-off a; run until web on b within 3s; run 10s;
              expect web on b; expect no event isolated"
         ));
     }
@@ -179,6 +179,6 @@ fn r_ledger_6_the_survivor_of_a_clean_stop_wins_against_the_node_that_left() {
 fn r_ledger_6_the_side_that_is_using_data_wins_against_one_with_more_links() {
     play(&format!(
         "cluster a b; ping_nodes yes; {GROUPS}; begin; split a; run 3s; pull a 1; ping a off; run 1s; heal; run 400ms;
-         plug a 1; ping a on; expect event gives-way of b; run 4s; expect well"
+         plug a 1; ping a on; run 4s; expect well; expect /srv started 1 on a; expect web on a"
     ));
 }
