@@ -162,7 +162,7 @@ fn draw_layout(rng: &mut Rng, seed: u64, nodes: Option<usize>) -> Layout {
 
     let mut layout = Layout::new(nodes);
     layout.tiebreaker = nodes == 2 && seed % 3 == 1;
-    layout.unfenced_takeover = Some(nodes <= 2 && seed % 5 != 3);
+    layout.unfenced_takeover = Some(layout.tiebreaker || (nodes <= 2 && seed % 5 != 3));
     layout.default_router = false;
     layout.auto_failback = rng.chance(250);
     layout.ucast = nodes == 2 && rng.chance(600);

@@ -40,7 +40,7 @@ fn vary_layout(rng: &mut Rng, layout: &mut Layout) {
     layout.default_router = rng.chance(750);
     // Without the line, a pair continues on silence. That must not become possible where the run relies on waiting.
     if rng.chance(600) && (layout.allows_unfenced() || layout.prevents_split_brain()) {
-        layout.unfenced_takeover = None;
+        layout.unfenced_takeover = (layout.tiebreaker && rng.chance(300)).then_some(false);
     }
 
     layout.majority_unfenced_takeover = layout.majority_unfenced_takeover.or(rng.chance(500).then_some(false));

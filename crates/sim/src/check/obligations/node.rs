@@ -75,7 +75,7 @@ fn check_hooks(site: &Site, node: usize, config: &Config, group: &GroupSpec, ope
         return;
     }
 
-    let can_host = site.passes_needs(node, &group.id) && host.forwards(0);
+    let can_host = site.passes_needs(node, &group.id) && host.carrier[0];
     let allowed: &[HookState] = match running {
         0 if !can_host => &[HookState::Fault],
         // A link that has flapped counts as down for a while longer.
