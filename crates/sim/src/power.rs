@@ -59,6 +59,7 @@ impl Simulator {
         host.powered = false;
         host.frozen = false;
         host.kernel.lose_power(now);
+        host.prober.answered_at = None;
         host.ops.clear();
         let note = host.boot_note.take();
         host.boot_note = note.filter(|_| keeps_token).and_then(|note| keep_only_fence_token(&note));

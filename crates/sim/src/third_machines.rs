@@ -43,7 +43,7 @@ pub struct ThirdMachineProber {
     round_count: u64,
     is_round_answered: bool,
     has_been_answered: bool,
-    /// The last time at which a third machine really answered this daemon's probes or pings.
+    /// The last time at which a third machine really answered a probe or a ping since the host booted.
     pub(crate) answered_at: Option<Timestamp>,
     rng: Rng,
 }
@@ -63,7 +63,8 @@ impl ThirdMachineProber {
 
     /// Forgets everything that the daemon had in its memory.
     pub(crate) fn reset(&mut self) {
-        *self = ThirdMachineProber { round_count: self.round_count, ..ThirdMachineProber::new(self.rng.clone()) };
+        let (round_count, answered_at) = (self.round_count, self.answered_at);
+        *self = ThirdMachineProber { round_count, answered_at, ..ThirdMachineProber::new(self.rng.clone()) };
     }
 }
 
@@ -178,7 +179,8 @@ impl Site {
     /// the peer no longer answers reliably.
     pub(crate) fn may_count_as_isolated(&self, node: usize) -> bool {
         let host = &self.hosts[node];
-        let is_related = |at: Timestamp| host.last_packet_at.since(at) < SEPARATE_FAULTS_AFTER;
+        // A daemon inherits from its predecessor that a third machine was answering.
+        let is_related = |at: Timestamp| host.last_packet_at.since(at.max(host.started_at)) < SEPARATE_FAULTS_AFTER;
         host.prober.answered_at.is_some_and(is_related) && !self.has_reliable_third_machine(node)
     }
 
@@ -192,6 +194,7 @@ impl Site {
         let since = answered_at.max(host.last_packet_at).max(host.thawed_at);
         self.hosts.len() == 2
             && host.is_responsive()
+            && answered_at >= host.started_at
             && host.last_packet_at.since(answered_at) < SAME_FAULT_WITHIN
             && self.now.since(since) > DETECTION_TIME.max(self.longest_deadtime)
             && !self.excuses.had_duplicate

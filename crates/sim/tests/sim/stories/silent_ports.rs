@@ -42,6 +42,11 @@ fn r_mem_11_a_node_behind_a_silent_port_fences_nobody() {
 }
 
 #[test]
+fn r_mem_11_a_daemon_that_restarts_behind_a_silent_port_is_isolated_too() {
+    play(&format!("{PAIR}; begin; {SILENCE_A}; kill a; start a; run 5s; expect web on b"));
+}
+
+#[test]
 fn r_mem_11_data_stays_with_an_isolated_owner() {
     play(&format!(
         "cluster a b; {GROUPS}; begin; {SILENCE_A}; run 4s; expect /srv nowhere; expect web on b; heal; run 4s; expect well;
