@@ -73,3 +73,21 @@ fn unfenced_data_is_degraded_and_fails_over_when_its_node_is_confirmed_off() {
     testbed.run_command("b", &["node", "confirm-off", "a", "--yes"]);
     testbed.wait_for_status("b", "the group has failed over", |status| is_started_on(status, "b"));
 }
+
+/// R-MEM-12. Harm: the address attracts clients to a node whose service is waiting, or the status sends the operator to start
+/// data that is out of date.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_node_that_stopped_first_starts_nothing_of_its_data_group() {
+    let testbed = Testbed::start_with_group("data web\nunfenced_takeover yes\n");
+    testbed.wait_until_served_by("b", testbed.run_command("a", &["stop"]));
+    testbed.run_command("b", &["stop"]);
+
+    testbed.cluster.start("a").unwrap();
+    let status = testbed
+        .wait_for_status("a", "the status names the newer data", |status| status.summary.contains("has newer data"));
+    assert!(status.resources.iter().all(|resource| resource.state != "started"), "{status:?}");
+
+    testbed.cluster.start("b").unwrap();
+    testbed.wait_until_settled("b");
+}

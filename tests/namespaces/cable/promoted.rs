@@ -2,7 +2,7 @@
 //! follows the promoted instance.
 
 use crate::testbed::{ECHO_PORT, Testbed, ms};
-use hearth_lab::{ConfigFiles, now, wait_until};
+use hearth_lab::{ConfigFiles, Net, now, wait_until};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -230,6 +230,31 @@ fn another_instance_is_promoted_when_the_primary_node_dies() {
     wait_until_promoted(&testbed, "b");
     let to = testbed.observe_for(ms(300));
     assert_eq!(testbed.observer.ownership(to - ms(300), to).overlap, 0, "two owners");
+}
+
+/// R-TAKE-21. Harm: the role returns to its node for a moment, and then leaves for the replica that has missed writes, because
+/// the address that holds it there has not started yet.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_role_that_has_waited_for_its_node_stays_there() {
+    let crm = format!("{PROMOTABLE_CLONE_CRM}rsc_defaults resource-stickiness=1000\n");
+    let testbed = Testbed::new(&["a", "b"], ConfigFiles { crm: Some(crm), ..ConfigFiles::default() }, ECHO_PORT);
+    start_all_with_agent(&testbed, "state", PROMOTABLE_AGENT_SCRIPT);
+    wait_until_promoted(&testbed, "a");
+    testbed.run_command("b", &["takeover", "dbs:promoted"]);
+    wait_until_promoted(&testbed, "b");
+
+    let watcher = PromotionWatcher::start(&testbed);
+    testbed.cluster.lab.pull_cables("b", &Net::ALL).unwrap();
+    testbed.wait_for_status("a", "the role waits for b", |status| {
+        status.groups.iter().any(|group| group.id == "dbs:promoted" && group.state == "blocked")
+    });
+    testbed.cluster.lab.reconnect_cables("b", &Net::ALL).unwrap();
+    wait_until_promoted(&testbed, "b");
+    testbed.wait_for_status("a", "the request for b has ended", |status| {
+        status.groups.iter().all(|group| group.state == "started" && group.requested_nodes.is_empty())
+    });
+    assert!(watcher.stop_and_collect(&testbed).iter().all(|node| node == "b"));
 }
 
 /// R-TAKE-2, R-TAKE-3: among three nodes, the role moves on request. It moves away from a silent node only when that

@@ -22,7 +22,7 @@ pub enum PlacementKind {
     Failback,
     /// The group should return to the node that it had before a drill. The placement ends when the group arrives.
     DrillReturn,
-    /// The group has waited for the node that held its data. The placement ends when the group has started anywhere.
+    /// The group has waited for the node that held its data. The placement ends when the group and its dependents have started.
     DataReturn,
 }
 

@@ -291,8 +291,8 @@ impl Executor {
         let group = || Some(self.cluster_state.as_ref()?.model.resource(id)?.0);
         if self.permissions.blocks_data && !resource.has_run && group().is_some_and(|group| group.holds_data()) {
             return StartBlocker::persistent(
-                "it holds data, which the peer may have taken over while this node was off; if the peer is off, run `hearth node \
-                 confirm-off` for it",
+                "it holds data, which the peer may have taken over while this node was off. Check this node's switch ports, and \
+                 start the peer; if the peer is off and has not run since, run `hearth node confirm-off` for it",
             );
         }
         if !resource.has_interface {
@@ -321,8 +321,15 @@ impl Executor {
 
         // After a split has healed, the losing node may still be running the resource although it is assigned here. The
         // cluster state shows that, and the start must wait (R-TAKE-3).
-        let holder =
-            self.cluster_state.as_ref().and_then(|state| state.active_nodes(id).find(|node| **node != self.local));
+        let holder_of =
+            |id| self.cluster_state.as_ref().and_then(|state| state.active_nodes(id).find(|node| **node != self.local));
+        // A virtual IP must not attract clients while the data of its group waits for another node (R-TAKE-20).
+        let members = group()
+            .filter(|_| resource.is_address() && !resource.has_run)
+            .into_iter()
+            .flat_map(|group| &group.resources);
+        let mut data = members.filter(|member| member.holds_data());
+        let holder = holder_of(id).or_else(|| data.find_map(|member| holder_of(&member.id)));
         match (self.migration_role(id), holder.filter(|_| !resource.spec.exclusive_objects.is_empty())) {
             (Some(role), _) => StartBlocker::transient(self.migration_blocker(id, &role)?),
             (None, holder) => StartBlocker::persistent(format!("it may still be running on {}", holder?)),

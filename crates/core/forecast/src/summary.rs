@@ -35,7 +35,7 @@ pub fn protection_summary(config: &Config, forecast: Option<(&ClusterState, &For
         }
         _ if !is_pair => "",
         TakeoverPolicy { allows_unfenced: true, allows_unfenced_data: false, .. } if holds_data => {
-            " If every link between the nodes fails while both are up, both may run the groups without data until they meet again."
+            " If every link between the nodes fails while both are up, both may run a group that holds no data."
         }
         TakeoverPolicy { tiebreaker_ping: true, .. } => {
             " If the nodes lose each other while both still reach the ping nodes, both may run everything until they meet \

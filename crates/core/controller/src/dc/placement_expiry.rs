@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::dc::Dc;
-use hearth_cib::{Capability, ClusterState, Entry, PlacementKind, RequestedPlacement};
+use hearth_cib::{Assignment, Capability, ClusterState, Entry, PlacementKind, RequestedPlacement};
 use hearth_model::graph::NodeCheck;
 use hearth_types::{GroupId, Index, NodeName};
 use serde::{Deserialize, Serialize};
@@ -77,6 +77,26 @@ impl Dc {
         }
     }
 
+    /// Ends the returns of groups to their data once everything that the plan has placed is running. Until its dependents
+    /// have started and add their stickiness, a promoted role would leave for an outdated replica (R-TAKE-21).
+    pub(crate) fn end_data_returns(&self, cluster: &mut Cluster) {
+        let can_end = |state: &&ClusterState| state.supports(Capability::EndPlacement) && self.planning.is_complete();
+        let Some(state) = cluster.state_with_pending().filter(can_end) else { return };
+        let is_running = |(group, owner): (&GroupId, &Assignment)| {
+            let mut members = state.model.group(group).into_iter().flat_map(|spec| state.included_members(spec));
+            members.all(|member| state.is_started(&member.id, &owner.node))
+        };
+        let returns = state.placements.iter().filter(|(group, placement)| {
+            placement.kind() == PlacementKind::DataReturn && state.assignments.contains_key(*group)
+        });
+        let ends = Vec::from_iter(returns.map(|(group, placement)| (group.clone(), placement.index)));
+        if !ends.is_empty() && state.assignments.iter().all(is_running) {
+            for (group, index) in ends.into_iter().take(MAX_UNDECIDED_ENTRIES) {
+                cluster.propose(Entry::EndPlacement { group, index, failed_check: None });
+            }
+        }
+    }
+
     /// Returns a check that has begun to fail on the node of a placement. In maintenance, checks are expected to fail.
     fn newly_failed_check(
         &self,
@@ -96,13 +116,12 @@ impl Dc {
     }
 }
 
-/// Returns true if a failback, the last move of a drill or the return to the newest data is complete.
+/// Returns true if a failback or the last move of a drill is complete.
 fn is_return_complete(state: &ClusterState, group: &GroupId, placement: &RequestedPlacement) -> bool {
     let has_arrived = || {
         let Some((spec, owner)) = state.model.group(group).zip(state.assignments.get(group)) else { return false };
-        (placement.allows_node(&owner.node) || placement.kind() == PlacementKind::DataReturn)
+        placement.allows_node(&owner.node)
             && state.included_members(spec).iter().all(|member| state.is_started(&member.id, &owner.node))
     };
-    matches!(placement.kind(), PlacementKind::Failback | PlacementKind::DrillReturn | PlacementKind::DataReturn)
-        && has_arrived()
+    matches!(placement.kind(), PlacementKind::Failback | PlacementKind::DrillReturn) && has_arrived()
 }

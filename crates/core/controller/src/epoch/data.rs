@@ -77,7 +77,7 @@ fn has_booted_alone(cluster: &Cluster, lease: &Lease) -> bool {
 }
 
 /// Returns true if this node has left a running peer behind, and has not been in a cluster with it since.
-pub(super) fn has_missed_writes(cluster: &Cluster, peer: &NodeName) -> bool {
+pub(crate) fn has_missed_writes(cluster: &Cluster, peer: &NodeName) -> bool {
     let has_joined = |state: &ClusterState| {
         state.nodes.get(peer).is_some_and(|node| node.generation != MembershipGeneration::default())
     };

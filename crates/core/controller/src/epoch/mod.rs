@@ -14,7 +14,7 @@
 
 mod address_probe;
 mod blocking;
-mod data;
+pub(crate) mod data;
 pub(crate) mod evidence;
 mod join;
 mod lost_epoch;

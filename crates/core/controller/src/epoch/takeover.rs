@@ -132,7 +132,8 @@ impl EpochState {
         let mut entries = vec![forced];
         if cx.cluster.cluster_state().is_none() {
             entries.insert(0, cx.cluster.configuration_with_agreed_nodes());
-            entries.extend(doubt_entry(peer, "has no saved state", resources_not_released(cx.cluster, permit)));
+            let cause = if has_missed_writes(cx.cluster, peer) { "had left the cluster" } else { "has no saved state" };
+            entries.extend(doubt_entry(peer, cause, resources_not_released(cx.cluster, permit)));
         } else if permit.keeps_data(cx.cluster) || !(permit.releases_all_resources || lease.confirmed()) {
             entries.extend(self.unknown_use_entry(cx.cluster, lease, peer, permit.keeps_data(cx.cluster)));
         }

@@ -2,6 +2,7 @@
 
 use crate::admin::maintenance;
 use crate::cluster::Cluster;
+use crate::epoch::data::has_missed_writes;
 use crate::fencing::Fencing;
 use crate::report::health::assess_group_health;
 use crate::report::is_silent;
@@ -41,7 +42,7 @@ fn describe_with_remedy(
 ) -> String {
     fencing
         .describe_fence_wait(cluster, cluster_state, group)
-        .unwrap_or_else(|| add_manual_remedy(cluster_state, group, state, reason))
+        .unwrap_or_else(|| add_manual_remedy(cluster, cluster_state, group, state, reason))
 }
 
 pub(crate) fn all_groups_started(resources: &Resources, cluster: &Cluster) -> bool {
@@ -442,6 +443,7 @@ fn placement_reason(assignment: Option<&Assignment>, placement: Option<&GroupPla
 /// Appends what an operator can do to the reason why a group is not running, if an operation has failed or a node is
 /// lost.
 fn add_manual_remedy(
+    cluster: &Cluster,
     cluster_state: &ClusterState,
     group: &GroupSpec,
     state: &RunState,
@@ -460,7 +462,15 @@ fn add_manual_remedy(
         .find_map(|member| cluster_state.blocking_lost_node(member))
         .filter(|_| *state == RunState::Blocked);
     if let Some(node) = lost {
-        if cluster_state.nodes.get(node).is_some_and(|node| node.watchdog_ms.is_some()) {
+        if group.holds_data() && !cluster.has_three_or_more_nodes() && has_missed_writes(cluster, node) {
+            return format!(
+                "{text}, which kept running after this node stopped and has newer data. Boot {node}, or start hearthd there. Run \
+                 `hearth node confirm-off {node}` only if {node} is off and this node's data is good enough"
+            );
+        }
+        // A pair can rely on a watchdog only with the disk lock.
+        let can_prove = cluster.has_three_or_more_nodes() || cluster.config().cluster.tiebreaker_disk.is_some();
+        if can_prove && cluster_state.nodes.get(node).is_some_and(|node| node.watchdog_ms.is_some()) {
             return format!("{text}; it will move automatically once the watchdog timeout of {node} has passed");
         }
         return format!(

@@ -68,11 +68,11 @@ pub(super) static PROPERTY_ROWS: &[OptionRow] = &[
     .strict(),
     harmless_row(Property, FENCING_ACTION_NAMES, Keywords(&["reboot"]), "this is the default"),
     obeyed_row(Property, &["stonith-timeout", "fencing-timeout"], Any, "the timeout of one command to a fence device"),
-    obeyed_row(
+    harmless_row(
         Property,
         FENCING_ENABLED_NAMES,
         Is(true),
-        "lost nodes are fenced. This needs a fence device, and Hearth warns if there is none",
+        "if a fence device is configured, Hearth always fences. Without one it cannot, and warns",
     )
     .sets_property(|model, _| model.properties.fencing = Some(true))
     .strict(),

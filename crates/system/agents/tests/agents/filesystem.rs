@@ -43,6 +43,7 @@ fn clone_instance_of_another_node_is_not_found_locally() {
             let spec = std::sync::Arc::make_mut(&mut op.resource);
             spec.id = format!("disk@{node}").as_str().into();
             spec.args.push("CRM_meta_clone=0".into());
+            spec.exclusive_objects.clear();
             op
         };
         assert_eq!(site.run(request(OpAction::Start, "nodea")).await, OpOutcome::Ok);

@@ -47,7 +47,7 @@ pub fn example_for(row: &OptionRow) -> Option<(&'static str, String)> {
         (OptionContext::Resource, "target-role", "Unpromoted") => ("", format!("{X}\nms c x meta {{}}")),
         (OptionContext::Resource, "target-role", _) => ("", with("rsc_defaults target-role=Stopped")),
         (OptionContext::Resource, "is-managed", _) => ("false", plain),
-        (OptionContext::Resource, "maintenance" | "stateless", _) => ("true", plain),
+        (OptionContext::Resource, "maintenance" | "stateless" | "data", _) => ("true", plain),
         (OptionContext::Resource, "priority", _) => ("-5", plain),
         (OptionContext::Resource, "resource-stickiness", _) => ("100", format!("{Y} meta {{}}")),
         (OptionContext::Resource, "migration-threshold" | "failure-timeout", _) => ("1", plain),

@@ -374,8 +374,11 @@ fn advice_codes(ha_cf: &str, haresources: &str) -> Vec<&'static str> {
 #[test]
 fn surprising_behaviour_gets_a_warning() {
     let disk = "alpha Filesystem::/dev/sdb1::/srv::ext4\n";
-    assert_eq!(advice_codes("auto_failback off", disk), ["unfenced-disk"]);
-    assert_eq!(advice_codes("auto_failback off\nping 192.0.2.9\ntiebreaker ping", disk), ["unfenced-disk"]);
+    assert!(advice_codes("auto_failback off", disk).is_empty(), "the disk waits for proof");
+    let consent = "auto_failback off\nunfenced_takeover yes";
+    assert_eq!(advice_codes(consent, disk), ["unfenced-disk"]);
+    assert_eq!(advice_codes(consent, "alpha drbddisk::r0\n"), ["unfenced-disk"]);
+    assert_eq!(advice_codes(&format!("{consent}\nping 192.0.2.9\ntiebreaker ping"), disk), ["unfenced-disk"]);
     assert_eq!(advice_codes("", "alpha 192.0.2.50\n"), ["default-failback"]);
     assert_eq!(advice_codes("", "# nothing yet\n"), ["no-groups"]);
     let fence = "stonith_host * fence_x pcmk_host_list=alpha,beta";
