@@ -321,7 +321,12 @@ impl PlanPlayer<'_> {
     fn start_stopped_nodes(&mut self) {
         let site = &self.world.site;
         let late_port = self.plan.environment.late_port(site.nodes().filter(|node| !site.hosts[*node].powered));
-        late_port.iter().for_each(|(node, _)| self.silence_port(*node));
+        if let Some((node, _)) = late_port {
+            self.silence_port(node);
+            if self.design.nodes > 2 {
+                self.checker.mark_isolated(node);
+            }
+        }
 
         let stagger = *self.rng.pick(&[ms(0), ms(0), ms(400)]);
         for node in self.world.site.nodes() {

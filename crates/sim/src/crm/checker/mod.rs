@@ -182,6 +182,11 @@ impl JournalChecker {
         }
     }
 
+    /// Records that a node is booting behind a silent switch port, so that a majority may fence it after `initdead`.
+    pub fn mark_isolated(&mut self, node: usize) {
+        self.isolated_nodes.insert(node);
+    }
+
     /// Records an event that is about to happen.
     pub fn on_event(&mut self, now: Timestamp, event: &PlanEvent) {
         self.now = now;
