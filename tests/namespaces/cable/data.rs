@@ -1,19 +1,31 @@
 //! With default settings, a group that holds data never runs twice, and a node behind a silent switch port decides nothing.
 
-use crate::testbed::{DEADTIME, Testbed};
+use crate::testbed::Testbed;
 use hearth_api::Status;
 use hearth_lab::{Direction, Net, now};
 
 /// Starts a pair whose nodes have a default router, and waits until `a` runs the service.
 fn start_routed_pair(extra_ha_cf: &str) -> Testbed {
-    let testbed = Testbed::start_with_group(extra_ha_cf);
+    let testbed = Testbed::with_group(extra_ha_cf);
     let router = testbed.cluster.lab.ping_target_address().to_string();
     for name in ["a", "b"] {
         testbed.cluster.lab.host(name).unwrap().run(&["ip", "route", "add", "default", "via", &router]).unwrap();
     }
-    // Each node must have had an answer, and asks once a second.
-    testbed.observe_for(6 * DEADTIME);
-    testbed
+    testbed.start_all()
+}
+
+/// The address of the observer, whose ARP requests bypass the switch. A node ignores them while it has that address itself.
+const OBSERVER: &str = "10.77.0.250/32";
+
+/// Makes the switch ports of `a` forward nothing, and returns the time of that.
+fn silence_owner(testbed: &Testbed) -> u64 {
+    testbed.cluster.lab.host("a").unwrap().run(&["ip", "address", "add", OBSERVER, "dev", "lo"]).unwrap();
+    testbed.cluster.lab.drop_packets("a", &Net::ALL, &Direction::BOTH).unwrap()
+}
+
+fn repair_ports(testbed: &Testbed) {
+    testbed.cluster.lab.heal().unwrap();
+    testbed.cluster.lab.host("a").unwrap().run(&["ip", "address", "del", OBSERVER, "dev", "lo"]).unwrap();
 }
 
 fn is_started_on(status: &Status, node: &str) -> bool {
@@ -37,11 +49,11 @@ fn wait_until_blocked(testbed: &Testbed, name: &str) {
 #[ignore = "needs root: ./run test"]
 fn an_owner_behind_a_silent_port_stops_and_does_not_win() {
     let testbed = start_routed_pair("");
-    let from = testbed.cluster.lab.drop_packets("a", &Net::ALL, &Direction::BOTH).unwrap();
+    let from = silence_owner(&testbed);
     testbed.wait_until_served_by("b", from);
     wait_until_isolated(&testbed, "a");
 
-    testbed.cluster.lab.heal().unwrap();
+    repair_ports(&testbed);
     testbed.wait_until_settled("b");
 }
 
@@ -50,11 +62,11 @@ fn an_owner_behind_a_silent_port_stops_and_does_not_win() {
 #[ignore = "needs root: ./run test"]
 fn data_waits_behind_a_silent_port_and_resumes_on_its_node() {
     let testbed = start_routed_pair("data web\n");
-    let from = testbed.cluster.lab.drop_packets("a", &Net::ALL, &Direction::BOTH).unwrap();
+    let from = silence_owner(&testbed);
     wait_until_isolated(&testbed, "a");
     wait_until_blocked(&testbed, "b");
 
-    testbed.cluster.lab.heal().unwrap();
+    repair_ports(&testbed);
     testbed.wait_until_settled("a");
     assert!(!testbed.observer.ownership(from, now()).owner_sequence().contains(&"b"));
 }

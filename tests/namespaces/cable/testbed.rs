@@ -135,11 +135,16 @@ impl Testbed {
     /// Starts a pair with a group of the virtual IP and the lab's service, and waits until its preferred node `a` owns
     /// the group.
     pub fn start_with_group(extra_ha_cf: &str) -> Self {
+        Self::with_group(extra_ha_cf).start_all()
+    }
+
+    /// Creates the pair of [`Testbed::start_with_group`], but starts no daemon.
+    pub fn with_group(extra_ha_cf: &str) -> Self {
         let script = Cluster::service_script(&programs().helper, WEB_UDP_PORT, 80);
         let mut files = ConfigFiles { haresources: "a 10.77.0.50/24/eth0 web\n".into(), ..ConfigFiles::default() };
         files.ha_cf.push_str(extra_ha_cf);
         files.scripts.push(("web".into(), script));
-        Self::new_pair(files, WEB_UDP_PORT).start_all()
+        Self::new_pair(files, WEB_UDP_PORT)
     }
 
     /// Compiles `NAME.c` of this directory, and returns the path for `LD_PRELOAD`.

@@ -69,8 +69,8 @@ pub struct LiveView {
     /// service interface. A failback to such a node must wait (R-MEM-7).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub blocked_ports: BTreeSet<(GroupId, NodeName)>,
-    /// The groups that hold data and are waiting for the node that used it last. They start nowhere while that node is
-    /// joining (R-TAKE-21).
+    /// The groups that hold data and are waiting for the node that used it last. They start nowhere else while that node
+    /// is a member (R-TAKE-21).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub data_owners: BTreeMap<GroupId, NodeName>,
     /// The constraints, orders and failure policy in force.

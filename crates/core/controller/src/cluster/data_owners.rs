@@ -2,9 +2,14 @@
 //! on any other node would discard the writes that were not replicated (R-TAKE-21).
 
 use crate::cluster::Cluster;
-use hearth_cib::{ClusterState, Entry};
-use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId};
+use crate::epoch::data::has_missed_writes;
+use hearth_cib::{ClusterState, Entry, PlacementKind};
+use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceKind, ResourceSpec, Timestamp};
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a group waits for a node that has rejoined but cannot run it yet, for example because its link is settling.
+const RETURN_TIME: Duration = Duration::from_secs(10);
 
 fn is_data_started(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> bool {
     group.resources.iter().any(|member| member.holds_data() && state.is_started(&member.id, node))
@@ -12,7 +17,7 @@ fn is_data_started(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> 
 
 impl Cluster {
     /// Notes the groups whose data was in use on a node when it was lost, and forgets those that no longer wait for it.
-    pub(crate) fn track_data_owners(&mut self) {
+    pub(crate) fn track_data_owners(&mut self, now: Timestamp, is_confirmed: bool) {
         let mut owners = std::mem::take(&mut self.data_owners);
         let Some(state) = self.cluster_state() else { return };
         for node in state.nodes.keys().filter(|node| !state.is_admitted(node)) {
@@ -22,24 +27,40 @@ impl Cluster {
             };
             owners.extend(state.data_groups_on(node).filter(was_used).map(|group| (group.id.clone(), node.clone())));
         }
+        if !is_confirmed && self.is_sole_voter() && self.pair_peer().is_some() {
+            // This node was the last one to stop. Unlike a file system on a shared disk, other data may exist only here.
+            let is_local = |spec: &ResourceSpec| spec.kind == ResourceKind::Script && spec.holds_data();
+            let is_stopped =
+                |group: &&GroupSpec| group.resources.iter().all(|it| state.active_nodes(&it.id).next().is_none());
+            for group in
+                state.model.groups.iter().filter(|group| group.resources.iter().any(is_local)).filter(is_stopped)
+            {
+                owners.entry(group.id.clone()).or_insert_with(|| self.local().clone());
+            }
+        }
 
+        let is_joining = !is_confirmed || owners.values().any(|owner| state.check_node_assignable(owner).is_err());
+        let ends_at = if is_joining && !owners.is_empty() { now + RETURN_TIME } else { self.data_returns_end_at };
         owners.retain(|id, owner| {
-            let Some(group) = state.model.group(id).filter(|_| !state.placements.contains_key(id)) else {
-                return false;
-            };
-            let is_expected = (state.is_admitted(owner) && self.is_reachable(owner))
+            let is_open = state.placements.get(id).is_none_or(|placement| {
+                placement.kind() == PlacementKind::DataReturn && !state.assignments.contains_key(id)
+            });
+            let Some(group) = state.model.group(id).filter(|_| is_open && now < ends_at) else { return false };
+            let is_expected = (state.is_admitted(owner) && (owner == self.local() || self.is_reachable(owner)))
+                || (!is_confirmed && owner == self.local())
                 || group.resources.iter().any(|member| state.active_flag(&member.id, owner).is_some());
             is_expected && !state.node_order.iter().any(|node| node != owner && is_data_started(state, group, node))
         });
-        self.data_owners = owners;
+        (self.data_owners, self.data_returns_end_at) = (owners, ends_at);
     }
 
     /// Notes that `peer` ran these resources in a diverged epoch. The data groups among them that were waiting for the peer
-    /// here will return to it.
+    /// here will return to it. So will the others, if this node had left the peer running.
     pub(crate) fn note_data_used_by(&mut self, peer: &NodeName, running: &[ResourceId]) {
         let Some(state) = self.cluster_state() else { return };
+        let is_outdated = has_missed_writes(self, peer);
         let was_used = |group: &&GroupSpec| {
-            group.resources.iter().any(|member| member.holds_data() && running.contains(&member.id))
+            (is_outdated || group.resources.iter().any(|member| member.holds_data() && running.contains(&member.id)))
                 && !is_data_started(state, group, self.local())
         };
         let groups = state.data_groups_on(peer).filter(was_used);

@@ -119,6 +119,9 @@ pub(crate) struct Cluster {
     /// The node for which each group that holds data is waiting (R-TAKE-21).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     data_owners: BTreeMap<hearth_types::GroupId, NodeName>,
+    /// The time at which those groups stop waiting for nodes that have rejoined.
+    #[serde(default)]
+    data_returns_end_at: Timestamp,
 }
 
 impl Cluster {
@@ -281,6 +284,7 @@ impl Cluster {
             failed_at: BTreeMap::new(),
             adoptions: Default::default(),
             data_owners: BTreeMap::new(),
+            data_returns_end_at: Timestamp::ZERO,
             reported_pings: 0,
             shutdown: None,
             inherited_peer_tiebreaker: daemon.inherited_peer_tiebreaker,

@@ -407,6 +407,7 @@ impl EpochState {
         running: Vec<ResourceId>,
         overlap: Overlap,
     ) {
+        cx.cluster.note_data_used_by(&peer, &running);
         if overlap == Overlap::None && running.is_empty() {
             let text = format!("{peer} is rejoining. The two nodes never ran resources at the same time.");
             cx.fx.events.record_cause(cx.now, Severity::Info, "took-turns", &peer, text);
@@ -429,7 +430,6 @@ impl EpochState {
             .state_with_pending()
             .and_then(|state| state.nodes.get(&peer))
             .is_some_and(|node| node.unclean.is_some());
-        cx.cluster.note_data_used_by(&peer, &running);
         let previous = self.split_report.as_mut().map(|report| report.loser_resources.replace(running.clone()));
         if previous.flatten().is_some_and(|recorded| unclean && running.iter().all(|id| recorded.contains(id))) {
             return;

@@ -419,7 +419,7 @@ impl Node {
             self.advance_merge(now);
             self.dc.track_failures(&self.cluster, now);
             self.dc.track_placements(&self.cluster);
-            self.cluster.track_data_owners();
+            self.cluster.track_data_owners(now, self.lease.confirmed());
 
             self.fencing.register_disk_keys(context!(self, now), &self.resources, &self.lease);
             if let Some(input) = self.resources.update_foreign_addresses(context!(self, now)) {

@@ -21,8 +21,12 @@ impl Planner<'_> {
         let missing = extent.reason.clone().filter(|_| extent.member_count == 0);
         let probing = || self.awaited_node(group, node).map(|node| format!("{node} is still probing its resources"));
         let undefined = || self.missing_definition_reason(group);
-        let data_owner = self.view.data_owners.get(&group.id).filter(|owner| self.cluster_state.is_admitted(owner));
-        let joining = || data_owner.map(|owner| format!("{owner} has the newest data, and is still joining"));
+        let data_owner = self
+            .view
+            .data_owners
+            .get(&group.id)
+            .filter(|owner| *owner != node && self.cluster_state.is_admitted(owner));
+        let joining = || data_owner.map(|owner| format!("{owner} has the newest data, and is not ready yet"));
         if let Some(wait_reason) = missing.or_else(undefined).or_else(joining).or_else(probing) {
             return (format!("waiting: {wait_reason}"), Some(wait_reason));
         }
