@@ -57,6 +57,7 @@ mod shared_disk;
 pub mod shrink;
 mod site;
 mod slow_decision;
+mod specs;
 pub mod swarm;
 mod third_machines;
 pub mod timeline;
