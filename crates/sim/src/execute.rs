@@ -97,7 +97,7 @@ impl Simulator {
             Output::Halt { .. } => {
                 host.absent_since = Some(now);
                 host.discard_daemon();
-                self.site.hosts[node].has_left_peer |= self.site.hosts.iter().any(|peer| peer.controller.is_some());
+                self.site.hosts[node].has_missed_writes |= self.site.hosts.iter().any(|peer| peer.controller.is_some());
                 self.close_watchdog(node);
                 self.append_journal(JournalFact::DaemonExited(node));
             }
@@ -168,6 +168,7 @@ impl Simulator {
         }
 
         self.site.hosts[node].disk.is_restored &= event.name != "epoch-began";
+        self.site.hosts[node].has_missed_writes |= event.name == "superseded";
         let host = &self.site.hosts[node];
         let logged = crate::host::LoggedEvent { at: self.site.now, incarnation: host.incarnation, event };
         self.observe(&Observation::Event { node, event: &logged.event });

@@ -185,7 +185,7 @@ fn confirm_lost_nodes_off(world: &mut Simulator, lost: &[usize], second: usize) 
     let layout = &world.site.layout;
     let host = &hosts[operator_node];
     // Without a router, a node that has booted alone cannot tell whether its switch port is forwarding (R-MEM-12).
-    let may_be_outdated = host.has_left_peer || (!layout.default_router && host.last_packet_at <= host.started_at);
+    let may_be_outdated = host.has_missed_writes || (!layout.default_router && host.last_packet_at <= host.started_at);
     let must_data_wait = world.site.is_pair()
         && (!layout.has_consent_for_data() || may_be_outdated)
         && layout.variants.iter().flatten().any(GroupSpec::holds_data);

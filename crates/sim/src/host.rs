@@ -146,8 +146,8 @@ pub struct Host {
     pub(crate) prober: ThirdMachineProber,
     /// The last time at which any daemon on this host received a packet from a peer.
     pub last_packet_at: Timestamp,
-    /// True if the daemon has shut down beside a running peer, and the node has not been in a cluster with a peer since.
-    pub has_left_peer: bool,
+    /// True if the node knows that a peer has continued without it, and has not been in a cluster with a peer since.
+    pub has_missed_writes: bool,
     /// The virtual IPs for which the daemon is probing the network.
     pub probed_addresses: BTreeSet<ResourceId>,
     /// The peers whose own addresses the daemon is probing.
@@ -260,7 +260,7 @@ impl Host {
             pingable: true,
             prober: ThirdMachineProber::new(probe_rng),
             last_packet_at: Timestamp::ZERO,
-            has_left_peer: false,
+            has_missed_writes: false,
             probed_addresses: BTreeSet::new(),
             probed_peers: Vec::new(),
             is_probing: false,

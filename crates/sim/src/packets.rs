@@ -70,7 +70,7 @@ impl Simulator {
             let is_pair = self.site.is_pair() || self.site.hosts[node].node_list.len() == 2;
             let host = &mut self.site.hosts[node];
             if host.announced.as_ref() != Some(&announced) {
-                host.has_left_peer &= !(announced.is_member && announced.voters > 1);
+                host.has_missed_writes &= !(announced.is_member && announced.voters > 1);
                 host.announced = Some(announced);
                 let state = host.controller.as_ref().and_then(|controller| controller.cluster_state());
                 let founding_state =

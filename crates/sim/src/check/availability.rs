@@ -222,9 +222,10 @@ fn is_failover_promised(site: &Site, group: &GroupSpec, up: &[usize], down: &[us
 
     let survivor = &site.hosts[up[0]];
     let has_filesystem = has_resource(|spec| matches!(spec.kind, ResourceKind::Filesystem { .. }));
+    let may_release_data = layout.has_consent_for_data() && !survivor.has_missed_writes;
     match () {
         () if can_fence => true,
-        () if group.holds_data() && !layout.has_consent_for_data() && !layout.powers_off_lost_nodes() => false,
+        () if group.holds_data() && !may_release_data && !layout.powers_off_lost_nodes() => false,
         () if layout.tiebreaker_disk => survivor.slot.path == PathMode::Works && !has_filesystem,
         () if layout.tiebreaker => survivor.pingable,
         () => layout.allows_unfenced(),

@@ -109,6 +109,14 @@ fn r_mem_12_a_node_that_left_a_running_peer_starts_no_data_alone_even_with_conse
 }
 
 #[test]
+fn r_mem_12_a_node_that_has_learned_of_a_takeover_starts_no_data_alone_even_with_consent() {
+    play(&format!(
+        "cluster a b; unfenced_takeover yes; {GROUPS}; begin; split a; freeze a; run 1s; heal; run 100ms; thaw a; power-off b;
+         run 8s; expect web on a; expect /srv nowhere; confirm-off a b; run until db on a within 1s"
+    ));
+}
+
+#[test]
 fn r_mem_12_consent_applies_again_once_the_node_has_rejoined() {
     play(&format!(
         "cluster a b; unfenced_takeover yes; {GROUPS}; begin; stop a; run 2s; start a; run 3s; power-off b; run 3s; expect db on a"
