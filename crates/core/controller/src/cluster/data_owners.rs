@@ -2,9 +2,10 @@
 //! on any other node would discard the writes that were not replicated (R-TAKE-21).
 
 use crate::cluster::Cluster;
-use crate::epoch::data::has_missed_writes;
 use hearth_cib::{ClusterState, Entry, PlacementKind};
-use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceKind, ResourceSpec, Timestamp};
+use hearth_types::{
+    GroupId, GroupSpec, MembershipGeneration, NodeName, ResourceId, ResourceKind, ResourceSpec, Timestamp,
+};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -58,7 +59,7 @@ impl Cluster {
     /// here will return to it. So will the others, if this node had left the peer running.
     pub(crate) fn note_data_used_by(&mut self, peer: &NodeName, running: &[ResourceId]) {
         let Some(state) = self.cluster_state() else { return };
-        let is_outdated = has_missed_writes(self, peer);
+        let is_outdated = self.has_missed_writes(peer);
         let was_used = |group: &&GroupSpec| {
             (is_outdated || group.resources.iter().any(|member| member.holds_data() && running.contains(&member.id)))
                 && !is_data_started(state, group, self.local())
@@ -72,6 +73,14 @@ impl Cluster {
             }
             self.data_owners.insert(group, peer.clone());
         }
+    }
+
+    /// Returns true if this node has left a running peer behind, and has not been in a cluster with it since.
+    pub(crate) fn has_missed_writes(&self, peer: &NodeName) -> bool {
+        let has_joined = |state: &ClusterState| {
+            state.nodes.get(peer).is_some_and(|node| node.generation != MembershipGeneration::default())
+        };
+        !self.replica().abandoned_epochs().is_empty() && !self.cluster_state().is_some_and(has_joined)
     }
 
     pub(crate) fn data_owners(&self) -> &BTreeMap<GroupId, NodeName> {

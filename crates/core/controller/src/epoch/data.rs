@@ -7,9 +7,9 @@ use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::lease::isolation::NETWORK_WAIT;
 use crate::lease::participation::may_resume_alone;
-use hearth_cib::{ClusterState, Entry};
+use hearth_cib::Entry;
 use hearth_fencer::HostProbe;
-use hearth_types::{MembershipGeneration, NodeName, ResourceId, ResourceKind, ResourceSpec, Timestamp};
+use hearth_types::{NodeName, ResourceId, ResourceKind, ResourceSpec, Timestamp};
 use std::collections::BTreeSet;
 
 impl EpochState {
@@ -74,14 +74,6 @@ impl EpochState {
 /// Returns true if this daemon has received nothing from a peer, and has either found nothing running or inherited the wait.
 fn has_booted_alone(cluster: &Cluster, lease: &Lease) -> bool {
     cluster.any_peer_heard_at().is_none() && (lease.inherited_resources().is_empty() || lease.blocks_data())
-}
-
-/// Returns true if this node has left a running peer behind, and has not been in a cluster with it since.
-pub(crate) fn has_missed_writes(cluster: &Cluster, peer: &NodeName) -> bool {
-    let has_joined = |state: &ClusterState| {
-        state.nodes.get(peer).is_some_and(|node| node.generation != MembershipGeneration::default())
-    };
-    !cluster.replica().abandoned_epochs().is_empty() && !cluster.cluster_state().is_some_and(has_joined)
 }
 
 /// Returns the entry that marks `running` as possibly active on `peer`, unless it is empty.

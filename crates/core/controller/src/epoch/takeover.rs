@@ -5,7 +5,7 @@ use crate::Severity;
 use crate::cluster::Cluster;
 use crate::context::{Context, ContextMut};
 use crate::epoch::EpochState;
-use crate::epoch::data::{doubt_entry, has_missed_writes};
+use crate::epoch::data::doubt_entry;
 use crate::epoch::evidence::takeover_policy;
 use crate::epoch::waiting::{WaitCondition, permit_reason};
 use crate::fencing::Fencing;
@@ -35,7 +35,7 @@ impl TakeoverPermit<'_> {
     /// Returns true if the groups that hold data must keep waiting. A larger cluster grants no permit in that case.
     fn keeps_data(&self, cluster: &Cluster) -> bool {
         !cluster.has_three_or_more_nodes()
-            && !releases_data(takeover_policy(cluster), self.kind, has_missed_writes(cluster, self.peer))
+            && !releases_data(takeover_policy(cluster), self.kind, cluster.has_missed_writes(self.peer))
     }
 
     /// Returns the entry that records who has confirmed that the peer is off, if the permit is stored as `fenced`.
@@ -132,7 +132,7 @@ impl EpochState {
         let mut entries = vec![forced];
         if cx.cluster.cluster_state().is_none() {
             entries.insert(0, cx.cluster.configuration_with_agreed_nodes());
-            let cause = if has_missed_writes(cx.cluster, peer) { "had left the cluster" } else { "has no saved state" };
+            let cause = if cx.cluster.has_missed_writes(peer) { "had left the cluster" } else { "has no saved state" };
             entries.extend(doubt_entry(peer, cause, resources_not_released(cx.cluster, permit)));
         } else if permit.keeps_data(cx.cluster) || !(permit.releases_all_resources || lease.confirmed()) {
             entries.extend(self.unknown_use_entry(cx.cluster, lease, peer, permit.keeps_data(cx.cluster)));

@@ -2,7 +2,6 @@
 
 use crate::admin::maintenance;
 use crate::cluster::Cluster;
-use crate::epoch::data::has_missed_writes;
 use crate::fencing::Fencing;
 use crate::report::health::assess_group_health;
 use crate::report::is_silent;
@@ -462,7 +461,7 @@ fn add_manual_remedy(
         .find_map(|member| cluster_state.blocking_lost_node(member))
         .filter(|_| *state == RunState::Blocked);
     if let Some(node) = lost {
-        if group.holds_data() && !cluster.has_three_or_more_nodes() && has_missed_writes(cluster, node) {
+        if group.holds_data() && !cluster.has_three_or_more_nodes() && cluster.has_missed_writes(node) {
             return format!(
                 "{text}, which kept running after this node stopped and has newer data. Boot {node}, or start hearthd there. Run \
                  `hearth node confirm-off {node}` only if {node} is off and this node's data is good enough"
