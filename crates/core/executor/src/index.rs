@@ -229,10 +229,11 @@ impl Executor {
         ids.extend(state.needs_address_probe.changed_keys(&old.needs_address_probe));
         ids.extend(orphans);
 
-        // A failure response, and the decision to adopt, can concern the other members of a group.
+        // A failure response, the decision to adopt, and data that another node has released can concern the other members of a group.
         let failures = state.failures.changed_keys(&old.failures);
         let failed = failures.iter().map(|key| &key.0).filter(|_| !self.failure_policy.is_empty());
-        let members = failed.chain(ids.iter().copied().filter(|_| self.context.is_adopting));
+        let holds_data = |id: &ResourceId| self.resources.get(id).is_some_and(|resource| resource.spec.holds_data());
+        let members = failed.chain(ids.iter().copied().filter(|id| self.context.is_adopting || holds_data(id)));
         let mut groups: BTreeSet<&GroupId> = members.filter_map(|id| Some(&self.resources.get(id)?.group)).collect();
         groups.extend(state.assignments.changed_keys(&old.assignments));
         groups.extend(state.group_limits.changed_keys(&old.group_limits));

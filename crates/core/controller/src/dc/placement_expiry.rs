@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::dc::Dc;
 use hearth_cib::{Assignment, Capability, ClusterState, Entry, PlacementKind, RequestedPlacement};
 use hearth_model::graph::NodeCheck;
-use hearth_types::{GroupId, Index, NodeName};
+use hearth_types::{GroupId, Index, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,7 +90,11 @@ impl Dc {
             placement.kind() == PlacementKind::DataReturn && state.assignments.contains_key(*group)
         });
         let ends = Vec::from_iter(returns.map(|(group, placement)| (group.clone(), placement.index)));
-        if !ends.is_empty() && state.assignments.iter().all(is_running) {
+        // A dependent is not assigned while another group is still making room for it.
+        let is_stopping =
+            |(id, node): &(ResourceId, NodeName)| state.is_admitted(node) && state.assignment_for(id, node).is_none();
+        if !ends.is_empty() && state.assignments.iter().all(is_running) && !state.may_be_active.keys().any(is_stopping)
+        {
             for (group, index) in ends.into_iter().take(MAX_UNDECIDED_ENTRIES) {
                 cluster.propose(Entry::EndPlacement { group, index, failed_check: None });
             }

@@ -42,9 +42,10 @@ const MOVED_FIELDS: [(&str, &str, &str); 2] =
     [("alone", "peer_addresses", "cluster"), ("keeping", "announce_burst", "fx")];
 
 /// The fields that 0.1.0 did not have.
-const NEW_FIELDS: [&str; 14] = [
+const NEW_FIELDS: [&str; 15] = [
     "cluster boot_wall_ms",
     "cluster counted_before",
+    "cluster data_returns_end_at",
     "cluster failed_at",
     "cluster heard_from",
     "cluster lease_bounds",
