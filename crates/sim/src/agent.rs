@@ -37,6 +37,8 @@ pub enum AgentFault {
     ShellError,
     /// A start or planned stop succeeds 1.5 s after its timeout. An urgent stop is killed at the timeout.
     Overruns,
+    /// The start makes progress for a day, so only a cancellation ends it.
+    NeverStarts,
 }
 
 /// The time by which [`AgentFault::Overruns`] exceeds a timeout. It is long enough for the delay to be reported.
@@ -160,6 +162,7 @@ impl Agents {
             (_, OpAction::Start | OpAction::Stop) if fault == Some(AgentFault::Overruns) && !is_address => {
                 if options.is_urgent { timeout } else { timeout + OVERRUN }
             }
+            (_, OpAction::Start) if fault == Some(AgentFault::NeverStarts) => Duration::from_secs(86_400),
             _ if fault == Some(AgentFault::Slow) => ms(400),
             (_, OpAction::Stop) if fault == Some(AgentFault::KillStop) => ms(400),
             (_, OpAction::Probe | OpAction::Monitor) => rng.duration(us(200), ms(if is_address { 2 } else { 30 })),

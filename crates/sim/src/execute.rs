@@ -67,6 +67,7 @@ impl Simulator {
             Output::Fence { id, device, node: target, task, timeout, last_packet_at } => {
                 self.execute_fence(node, &device, (id, &target, task), (timeout, last_packet_at));
             }
+            Output::CancelFence(id) => _ = host.retrying_fences.remove(&(host.incarnation, id)),
             Output::Alert { id, alert, .. } => {
                 let incarnation = host.incarnation;
                 self.add_to_timeline(format!(
@@ -434,6 +435,14 @@ impl Simulator {
                 let is_on_service_network =
                     self.site.layout.service_heartbeats && self.site.probe_passes(node, peer, 0);
                 let hardware = is_on_service_network.then(|| mac_address(peer));
+                let is_fenced = self.site.hosts[node].config.cluster.fencing.is_configured();
+                if is_fenced && self.site.hosts[peer].probed_peers.contains(&node) {
+                    self.feed_input(peer, Input::ProbedByPeer);
+                }
+                // The echo reply arrives too, but only fencing distinguishes it from the ARP reply.
+                if is_fenced && hardware.is_some() {
+                    self.feed_input(node, Input::PeerAnswered { node: name.clone(), is_echo: true, hardware: None });
+                }
                 self.feed_input(node, Input::PeerAnswered { node: name, is_echo: hardware.is_none(), hardware });
             }
         }

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// The time for which a power strip stays off during a `reboot`.
 const STRIP_REBOOT_OFF_TIME: Duration = ms(300);
+/// The time for which an agent must retry until a [`SwitchMode::Busy`] switch accepts its command.
+const BUSY_TIME: Duration = ms(4000);
 
 impl Simulator {
     /// Replaces the fence devices with a single one like `fence_scsi`, which every node can use against every other.
@@ -76,7 +78,7 @@ impl Simulator {
         };
         let response_time = match mode {
             SwitchMode::Hangs => Duration::MAX,
-            SwitchMode::Slow | SwitchMode::RespondsLate => ms(5020),
+            SwitchMode::Slow | SwitchMode::Busy | SwitchMode::RespondsLate => ms(5020),
             _ => ms(120),
         };
 
@@ -143,11 +145,18 @@ impl Simulator {
         let action_delay = match mode {
             SwitchMode::Works | SwitchMode::RespondsLate => Some(ms(100)),
             SwitchMode::Slow => Some(ms(5000)),
-            SwitchMode::Hangs | SwitchMode::Fails | SwitchMode::ProvesNothing | SwitchMode::Lies => None,
+            SwitchMode::Busy | SwitchMode::Hangs | SwitchMode::Fails | SwitchMode::ProvesNothing | SwitchMode::Lies => {
+                None
+            }
         };
         if let Some(delay) = action_delay.filter(|_| !is_check) {
-            self.site.hosts[target].pending_resets += 1;
-            self.schedule(delay, SimEvent::Fenced { node: target });
+            self.order_reset(target, delay);
+        }
+        if mode == SwitchMode::Busy && !is_check && BUSY_TIME < timeout {
+            let host = &mut self.site.hosts[node];
+            host.retrying_fences.insert((host.incarnation, id));
+            let incarnation = host.incarnation;
+            self.schedule(BUSY_TIME, SimEvent::FenceDelivered { node, incarnation, id, target });
         }
         if mode == SwitchMode::Lies && !is_check {
             // No protocol can compensate for a lying device. The consequences are excused, and the timeline names the
@@ -158,7 +167,7 @@ impl Simulator {
 
         let response_time = match (mode, is_check) {
             (SwitchMode::Hangs, _) => Duration::MAX,
-            (SwitchMode::Slow | SwitchMode::RespondsLate, false) => ms(5020),
+            (SwitchMode::Slow | SwitchMode::Busy | SwitchMode::RespondsLate, false) => ms(5020),
             _ => ms(120),
         };
         let (duration, result) = self.device_response("power switch", mode, response_time, timeout);
@@ -170,6 +179,19 @@ impl Simulator {
         let (duration, result) = if unconfirmed { (ms(1), Ok("ordered".to_owned())) } else { (duration, result) };
         let incarnation = self.site.hosts[node].incarnation;
         self.schedule(duration, SimEvent::FenceResponse { node, incarnation, id, result, duration });
+    }
+
+    fn order_reset(&mut self, target: usize, delay: Duration) {
+        self.site.hosts[target].pending_resets += 1;
+        self.schedule(delay, SimEvent::Fenced { node: target });
+    }
+
+    /// Lets an agent's retry reach a busy switch, unless the command was cancelled or its node has lost power.
+    pub(crate) fn deliver_fence_command(&mut self, node: usize, command: (u64, FenceId), target: usize) {
+        let host = &mut self.site.hosts[node];
+        if host.retrying_fences.remove(&command) && host.powered {
+            self.order_reset(target, ms(1000));
+        }
     }
 
     /// Returns when and with which result the fence driver finishes, for a device that responds after `response_time`.
@@ -212,7 +234,7 @@ impl Simulator {
         let mode = self.site.hosts[target].strips[side].mode;
         let action_delay = match mode {
             SwitchMode::Works | SwitchMode::RespondsLate => Some(ms(100)),
-            SwitchMode::Slow => Some(ms(5000)),
+            SwitchMode::Slow | SwitchMode::Busy => Some(ms(5000)),
             SwitchMode::Hangs | SwitchMode::Fails | SwitchMode::ProvesNothing | SwitchMode::Lies => None,
         };
 
@@ -245,7 +267,7 @@ impl Simulator {
         let response_time = match (mode, task) {
             (SwitchMode::Hangs, _) => Duration::MAX,
             (_, FenceTask::Check) => ms(120),
-            (SwitchMode::Slow | SwitchMode::RespondsLate, _) => ms(5020),
+            (SwitchMode::Slow | SwitchMode::Busy | SwitchMode::RespondsLate, _) => ms(5020),
             (_, FenceTask::Reboot) => STRIP_REBOOT_OFF_TIME + ms(120),
             _ => ms(120),
         };

@@ -148,6 +148,8 @@ pub struct Host {
     pub last_packet_at: Timestamp,
     /// True if the node knows that a peer has continued without it, and has not been in a cluster with a peer since.
     pub has_missed_writes: bool,
+    /// The fence commands whose agents are still trying to reach their device, each with the incarnation that sent it.
+    pub retrying_fences: BTreeSet<(u64, hearth_types::FenceId)>,
     /// The virtual IPs for which the daemon is probing the network.
     pub probed_addresses: BTreeSet<ResourceId>,
     /// The peers whose own addresses the daemon is probing.
@@ -261,6 +263,7 @@ impl Host {
             prober: ThirdMachineProber::new(probe_rng),
             last_packet_at: Timestamp::ZERO,
             has_missed_writes: false,
+            retrying_fences: BTreeSet::new(),
             probed_addresses: BTreeSet::new(),
             probed_peers: Vec::new(),
             is_probing: false,

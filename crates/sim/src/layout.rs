@@ -149,8 +149,8 @@ pub struct Layout {
     pub self_fence: Option<Duration>,
     /// The timeout for a command to a fence device.
     pub fence_timeout: Duration,
-    /// True if `fence_timeout` is only a limit, as `stonith-timeout` is, so that the nodes derive the turn from their devices.
-    pub derives_fence_turn: bool,
+    /// True if `fence_timeout` is only a limit, as `stonith-timeout` is, so that a turn also has a window for retries.
+    pub has_retry_window: bool,
     /// True if every node has an alert script.
     pub alerts: bool,
     /// The node that is added to or removed from the list of nodes during the run.
@@ -218,7 +218,7 @@ impl Layout {
             late_watchdog: false,
             self_fence: None,
             fence_timeout: ms(1000),
-            derives_fence_turn: false,
+            has_retry_window: false,
             alerts: false,
             changing_node: None,
             adds_node: false,
@@ -368,9 +368,8 @@ impl Layout {
     /// Returns the fencing configuration of a node. By default, every node can use the power strips and the power switch
     /// of every other.
     fn fencing(&self, node: usize) -> Fencing {
-        let (timeout, measures_turn) = (self.fence_timeout, self.derives_fence_turn);
-        let timing =
-            Fencing { timeout, turn: (!measures_turn).then_some(timeout), measures_turn, ..Fencing::default() };
+        let retry_window = if self.has_retry_window { self.fence_timeout / 3 } else { Duration::ZERO };
+        let timing = Fencing { timeout: self.fence_timeout, retry_window, ..Fencing::default() };
         let device = |kind: &str, name: &NodeName| FenceDevice {
             name: format!("{kind}-{name}"),
             program: format!("/usr/lib/stonith/plugins/external/{}", if self.null_device { "null" } else { "switch" }),

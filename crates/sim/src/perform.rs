@@ -288,6 +288,9 @@ impl Simulator {
             SimEvent::WatchdogArmed { node, incarnation } => self.report_watchdog_armed(node, incarnation),
             SimEvent::PowerCycled { node } => self.on_power_cycled(node),
             SimEvent::Fenced { node } => self.on_fence_takes_effect(node),
+            SimEvent::FenceDelivered { node, incarnation, id, target } => {
+                self.deliver_fence_command(node, (incarnation, id), target)
+            }
             SimEvent::StripSwitches { node, side, on } => self.on_strip_switched(node, side, on),
             SimEvent::FenceResponse { node, incarnation, id, result, duration } => {
                 if self.site.hosts[node].incarnation == incarnation {

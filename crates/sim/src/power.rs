@@ -102,7 +102,7 @@ impl Simulator {
     pub(crate) fn power_cycle(&mut self, node: usize) {
         let delay = match self.site.hosts[node].switch {
             SwitchMode::Works | SwitchMode::RespondsLate => ms(100),
-            SwitchMode::Slow => ms(5000),
+            SwitchMode::Slow | SwitchMode::Busy => ms(5000),
             SwitchMode::Hangs | SwitchMode::Fails | SwitchMode::ProvesNothing | SwitchMode::Lies => return,
         };
         self.site.hosts[node].pending_resets += 1;

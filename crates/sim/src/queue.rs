@@ -61,6 +61,8 @@ pub enum SimEvent {
     PowerCycled { node: usize },
     /// A power switch carries out a fence command. A node that has no power stays off.
     Fenced { node: usize },
+    /// The retries of a node's fence agent reach the power switch of `target`.
+    FenceDelivered { node: usize, incarnation: u64, id: FenceId, target: usize },
     /// A power strip switches one supply of a node.
     StripSwitches { node: usize, side: usize, on: bool },
     /// A fence device responds.

@@ -72,9 +72,9 @@ impl ClusterState {
             Entry::Limit { group, first_excluded, reason } => {
                 self.set_group_limit(group, first_excluded.as_ref(), reason)
             }
-            Entry::Override { request, change, by } => {
+            Entry::Override { request, change, by, guard } => {
                 self.record_request(request)?;
-                self.apply_override(change, by)
+                self.apply_override(change, by, guard.as_ref())
             }
             Entry::Report(report) => self.apply_report(report),
             Entry::Move { request, groups, to, away_from, by } => {

@@ -45,7 +45,7 @@ impl PersistentCommand {
             (PersistentCommand::Stop(name), true) => Override::Disable(vec![name]),
             (PersistentCommand::Stop(name), false) => Override::Enable(vec![name]),
         };
-        Entry::Override { request, change, by: author.by }
+        Entry::Override { request, change, by: author.by, guard: None }
     }
 
     /// Returns the command line that issues or withdraws the command, such as `node online web1`.

@@ -67,7 +67,7 @@ pub use maintenance::{MaintenanceRequest, MaintenanceState, MaintenanceSubject};
 pub use migration::{Migration, MigrationStage};
 pub use model::IndexedModel;
 pub use nodes::MAX_VOTERS;
-pub use overrides::{Override, Overrides};
+pub use overrides::{DrainGuard, Override, Overrides};
 pub use placement::{ADOPTION_AUTHOR, DATA_RETURN_AUTHOR, PlacementKind};
 pub use rejection::Rejection;
 pub use request::{DRILL_SUFFIX, RequestId, RequestKind, RequestLabel};

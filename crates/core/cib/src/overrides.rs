@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
-use hearth_types::{GroupSpec, MultipleActive, NodeName, ResourceId, ResourceSpec};
+use hearth_types::{GroupId, GroupSpec, MultipleActive, NodeName, ResourceId, ResourceSpec};
 use serde::{Deserialize, Serialize};
 
 use crate::{Capability, ChangeKind, ClusterState, DuplicateInstances, IndexedModel, Rejection};
@@ -25,12 +25,27 @@ pub enum Override {
     Restart(Vec<ResourceId>),
 }
 
+/// The watch over a drain in progress, which lasts until its groups have settled (R-TAKE-22).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrainGuard {
+    /// The groups that should be running when the drain is complete. A guard without groups ends the watch.
+    pub groups: Vec<GroupId>,
+    /// True if the drain is undone when one of the groups cannot start elsewhere.
+    pub may_undo: bool,
+    /// The reason for which the drain has been undone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo_reason: Option<String>,
+}
+
 /// The overrides in force. They survive reloads and reboots, and end when their node or resource is removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overrides {
     /// The nodes in standby, each with the user who asked for it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub standby: BTreeMap<NodeName, String>,
+    /// The drains whose groups have not settled yet.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub drains: BTreeMap<NodeName, DrainGuard>,
     /// The disabled resources by [`ResourceSpec::primitive`] name, each with the user who stopped it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub disabled: BTreeMap<String, String>,
@@ -52,7 +67,11 @@ impl Overrides {
 
     /// Returns true if there is no override.
     pub fn is_empty(&self) -> bool {
-        self.standby.is_empty() && self.disabled.is_empty() && self.restarting.is_empty() && self.duplicates.is_empty()
+        self.standby.is_empty()
+            && self.drains.is_empty()
+            && self.disabled.is_empty()
+            && self.restarting.is_empty()
+            && self.duplicates.is_empty()
     }
 
     /// Returns the user who disabled a resource, or `None` if it is enabled.
@@ -68,8 +87,22 @@ impl Overrides {
 }
 
 impl ClusterState {
-    pub(crate) fn apply_override(&mut self, change: &Override, by: &str) -> Result<(), Rejection> {
+    pub(crate) fn apply_override(
+        &mut self,
+        change: &Override,
+        by: &str,
+        guard: Option<&DrainGuard>,
+    ) -> Result<(), Rejection> {
         self.require(Capability::Overrides)?;
+        if let (Override::Standby(node) | Override::Online(node), Some(guard)) = (change, guard) {
+            self.node_mut(node)?;
+            if guard.groups.is_empty() {
+                self.overrides.drains.remove(node);
+                return Ok(());
+            }
+            self.overrides.drains.insert(node.clone(), guard.clone());
+        }
+
         match change {
             Override::Standby(node) => {
                 self.node_mut(node)?;
@@ -132,6 +165,7 @@ impl ClusterState {
         let (nodes, model) = (&self.nodes, &self.model);
         let names: BTreeSet<&str> = model.resources().map(|(_, spec)| spec.primitive()).collect();
         self.overrides.standby.retain(|node, _| nodes.contains_key(node));
+        self.overrides.drains.retain(|node, _| nodes.contains_key(node));
         self.overrides.disabled.retain(|name, _| names.contains(name.as_str()));
         self.overrides.restarting.retain(|id| model.resource(id).is_some());
         self.overrides.duplicates.retain(|id, _| model.resource(id).is_some());

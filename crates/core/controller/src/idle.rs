@@ -209,6 +209,7 @@ fn has_no_pending_work(view: &ReportContext<'_>) -> bool {
         && view.dc.quarantined_nodes(view.cluster).is_empty()
         && view.cluster.blocked_failbacks().is_empty()
         && view.cluster.data_owners().is_empty()
+        && view.cluster.fence_targets().is_empty()
         && view.resources.addresses_to_probe().is_empty()
         && view.epoch.probed_addresses().is_empty()
         && view.epoch.probed_peers().is_empty()

@@ -161,6 +161,8 @@ pub enum Input {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_echo: bool,
     },
+    /// An echo request of the peer's daemon has arrived. The driver reports these during [`Output::ProbePeer`].
+    ProbedByPeer,
     /// An address was changed in the kernel by something other than Hearth.
     AddressChanged {
         /// The address resource.

@@ -35,7 +35,7 @@ pub enum Output {
     /// Cancel an operation. Its [`Input::OpFinished`] still follows. If the operation has already finished, stop the
     /// watch that it began ([`Input::Watched`]).
     CancelOp(OpId),
-    /// Send a command to a fence device. [`Input::FenceFinished`] always follows.
+    /// Send a command to a fence device. [`Input::FenceFinished`] follows unless the command is cancelled.
     Fence {
         /// The id of the command.
         id: FenceId,
@@ -51,6 +51,8 @@ pub enum Output {
         #[serde(rename = "heard_at")]
         last_packet_at: Option<Timestamp>,
     },
+    /// Kill the program of a fence command. Its result is no longer needed.
+    CancelFence(FenceId),
     /// Run an alert script for one recipient. [`Input::AlertFinished`] always follows, and nothing waits for it.
     Alert {
         /// The id of this invocation.

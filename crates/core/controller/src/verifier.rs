@@ -4,6 +4,7 @@ use crate::admin::versions::VersionInstaller;
 use crate::cluster::Cluster;
 use crate::report::health::root_cause_group;
 use crate::report::view::ReportContext;
+use crate::resources::blocked_starts::delayed_operation;
 use hearth_api::{GroupHealth, RunState};
 use hearth_cib::{ChangeVerification, ClusterState, Entry, VerificationStage};
 use hearth_scheduler::{Demand, DestinationBlocker};
@@ -26,7 +27,7 @@ const GROUP_DOWN_TIMEOUT: Duration = Duration::from_secs(2);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time that the nodes may take to install the configuration files. The verification is abandoned after this time.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long the groups may take to settle. A later failure is not attributed to the change.
+/// How long the groups may take to settle. The change is reverted if a group is still waiting for a delayed operation by then.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The DC's timers for verifying a configuration change. They are not replicated, so a new DC restarts them.
@@ -118,6 +119,9 @@ impl ChangeVerifier {
                 harm
             }
             ChangeOutcome::Running => None,
+            ChangeOutcome::Changing if is_overdue && is_in_effect => {
+                describe_hanging_group(view.cluster, state, verification)
+            }
             _ if is_overdue || (stage == VerificationStage::Reverting && is_repetition) => None,
             _ => return (Some(timers), None),
         };
@@ -127,6 +131,17 @@ impl ChangeVerifier {
             Entry::Verified { began_at_index, revert_reason, wall_ms: view.cluster.wall_ms(now).unwrap_or(0) };
         (Some(timers), (!is_proposed).then_some(verdict))
     }
+}
+
+/// Returns the reason for a revert if a group that the change affects is waiting for a delayed start or stop.
+fn describe_hanging_group(
+    cluster: &Cluster,
+    state: &ClusterState,
+    verification: &ChangeVerification,
+) -> Option<String> {
+    let mut watched = state.model.groups.iter().filter(|group| verification.watches(state, group));
+    let (group, delay) = watched.find_map(|group| Some((group, delayed_operation(state, group)?)))?;
+    Some(format!("{} has not started within an hour: {delay}", cluster.config().group_label(&group.id)))
 }
 
 /// Returns true if a node has loaded the files of the configured resources, and has applied the log up to `index`.

@@ -4,6 +4,7 @@ use crate::local::{DirtyReason, LocalResource, OpDelay, ResourcePhase};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use hearth_cib::ClusterState;
 use hearth_types::{ResourceId, ResourceKind, Timestamp};
 
 use crate::changes::is_same_definition;
@@ -36,13 +37,32 @@ impl Executor {
         }
     }
 
-    /// Returns true if an operator has stopped, removed or changed a resource whose start is delayed. That is the way to
-    /// end a start that hangs.
+    /// Returns true if an operator no longer wants a delayed start: the resource was stopped, removed, changed or moved, or
+    /// this node was drained or is shutting down.
     pub(crate) fn is_delayed_start_revoked(&self, resource: &LocalResource) -> bool {
-        let is_disabled =
-            self.cluster_state.as_ref().is_some_and(|state| state.overrides.disabled_by(&resource.spec).is_some());
-        let is_changed = resource.op.as_ref().is_some_and(|op| !is_same_definition(&op.spec, &resource.spec));
-        (is_disabled || is_changed || !resource.in_model) && resource.describe_delay().is_some()
+        let is_commanded = |state: &ClusterState| {
+            let is_moved = state.placements.get(&resource.group).is_some_and(|it| !it.allows_node(&self.local));
+            let is_sent_away = is_moved || state.overrides.standby.contains_key(&self.local);
+            state.overrides.disabled_by(&resource.spec).is_some()
+                || (is_sent_away && !self.is_assigned_here(&resource.spec.id))
+        };
+        let is_changed = || resource.op.as_ref().is_some_and(|op| !is_same_definition(&op.spec, &resource.spec));
+        resource.describe_delay().is_some()
+            && (self.stop_everything
+                || !resource.in_model
+                || is_changed()
+                || self.cluster_state.as_ref().is_some_and(is_commanded))
+    }
+
+    /// Returns true if the resource must stop because the lease has ended, or because a resource that it may depend on has failed.
+    pub(crate) fn is_stop_due_to_local_fault(&self, resource: &LocalResource) -> bool {
+        let has_failed = |other: &LocalResource| {
+            matches!(other.state, ResourcePhase::Dirty(DirtyReason::Failed | DirtyReason::StartFailed { .. }))
+        };
+        resource.spec.kind == ResourceKind::Script
+            && (!self.has_lease
+                || self.members_of_group(&resource.group).filter_map(|id| self.resources.get(id)).any(has_failed)
+                || (self.is_assigned_here(&resource.spec.id) && self.resources.values().any(has_failed)))
     }
 
     /// Returns true if a stop of the resource must not outlast its timeout: the service has failed or may hang on a failed

@@ -449,10 +449,13 @@ impl OpDelay {
         now: Timestamp,
     ) -> Option<OpDelay> {
         let may_overrun = matches!(action, OpAction::Start | OpAction::Stop) && !resource.is_address();
+        let timeout = timeout.min(MAX_UNREPORTED_TIME);
         may_overrun.then(|| OpDelay { timeout, delayed_at: Some(now + timeout + DELAY_MARGIN) })
     }
 }
 
+/// The time after which an operation counts as delayed even if its timeout is longer, so that an operator can end it.
+const MAX_UNREPORTED_TIME: Duration = Duration::from_secs(60);
 /// The time after its timeout at which an operation counts as delayed. Most operations that are killed at their timeout
 /// have ended by then.
 pub(crate) const DELAY_MARGIN: Duration = Duration::from_secs(1);

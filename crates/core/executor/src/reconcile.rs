@@ -395,8 +395,9 @@ impl Executor {
         };
         let lifetime = self.policy.address_lifetime.filter(|_| is_start && spec.address().is_some());
 
-        let is_urgent =
-            action == OpAction::Stop && self.resources.get(id).is_some_and(|resource| self.is_stop_urgent(resource));
+        let stopping = self.resources.get(id).filter(|_| action == OpAction::Stop);
+        let is_urgent = stopping.is_some_and(|resource| self.is_stop_urgent(resource));
+        let follows_fault = stopping.is_some_and(|resource| self.is_stop_due_to_local_fault(resource));
 
         if let Some(resource) = self.resources.get_mut(id) {
             let settings = resource.operation_settings(action);
@@ -410,6 +411,7 @@ impl Executor {
                 explicit_monitors: !resource.operations.explicit_monitors().is_empty(),
                 presumes_running: action == OpAction::Probe && resource.presumption == Presumption::Running,
                 is_urgent,
+                follows_fault,
             };
             // The next input evaluates the effect on other resources.
             self.index.mark_dirty(id);

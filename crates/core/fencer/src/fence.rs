@@ -130,10 +130,10 @@ impl Fence {
         }
     }
 
-    /// Restricts the start of every further fencing attempt to these time slots (R-PAIR-2). Does nothing if time slots
-    /// are already set.
-    pub fn set_time_slots(&mut self, time_slots: FenceTimeSlots) {
-        self.time_slots.get_or_insert(time_slots);
+    /// Restricts the start of every further fencing attempt to the time slots that `compute` returns (R-PAIR-2). Does nothing if
+    /// time slots are already set.
+    pub fn set_time_slots(&mut self, compute: impl FnOnce() -> Option<FenceTimeSlots>) {
+        self.time_slots = self.time_slots.or_else(compute);
     }
 
     /// Records whether the devices have reported the target as off since its last heartbeat (R-PAIR-2).
@@ -269,6 +269,11 @@ impl Fence {
     /// Returns true if a command is in progress.
     pub fn is_running(&self) -> bool {
         self.running_command.is_some()
+    }
+
+    /// Returns the id of the command in progress, unless that command only switches the power on.
+    pub fn running_off_command(&self) -> Option<FenceId> {
+        self.running_command.filter(|command| !command.is_power_on).map(|command| command.id)
     }
 
     /// Returns the device whose command is in progress, if any.

@@ -14,17 +14,18 @@ use serde::{Deserialize, Serialize};
 pub struct TimeSlotInputs {
     /// The start of the first time slot, which is one `deadtime` after the last two-way contact.
     pub origin: Timestamp,
-    /// The length of this node's time slot: the timeouts of its fence devices, plus `deadtime`.
+    /// The length of this node's time slot: the timeouts of its fence devices, the retry window and `deadtime`.
     pub local_slot_length: Duration,
     /// The length of the peer's time slot.
     pub peer_slot_length: Duration,
     /// True if this node has the first time slot. The peer must compute the opposite value.
     pub has_first_slot: bool,
-    /// True if the interfaces of all virtual IPs have carrier and this node reaches most ping nodes. Otherwise it skips
-    /// its first time slot, so that a healthy peer fences first.
-    pub is_connected: bool,
-    /// The time after the beginning of a slot within which a fencing attempt may start. This time plus the difference
-    /// between the two nodes' origins must not exceed `deadtime`.
+    /// True if this node leaves out its first time slot, so that the peer fences first.
+    pub skips_slot: bool,
+    /// True if this node may also use the first time slot of the peer, because the peer is certain to leave it out.
+    pub borrows_slot: bool,
+    /// The time after the beginning of a slot within which a fencing attempt may start. This time, the timeouts of the devices
+    /// and the difference between the two nodes' origins must fit into the slot.
     pub start_window: Duration,
 }
 
@@ -36,6 +37,9 @@ pub struct FenceTimeSlots {
     period: Duration,
     #[serde(rename = "tolerance")]
     start_window: Duration,
+    /// The beginning of the peer's first time slot, if this node has borrowed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    borrowed_at: Option<Timestamp>,
 }
 
 impl FenceTimeSlots {
@@ -43,16 +47,20 @@ impl FenceTimeSlots {
     pub fn new(inputs: TimeSlotInputs) -> FenceTimeSlots {
         let period = inputs.local_slot_length.saturating_add(inputs.peer_slot_length);
         let offset = if inputs.has_first_slot { Duration::ZERO } else { inputs.peer_slot_length };
-        let skipped = if inputs.is_connected { Duration::ZERO } else { period };
+        let skipped = if inputs.skips_slot { period } else { Duration::ZERO };
         FenceTimeSlots {
             first_slot_at: inputs.origin + offset.saturating_add(skipped),
             period,
             start_window: inputs.start_window,
+            borrowed_at: (inputs.borrows_slot && !inputs.skips_slot).then_some(inputs.origin),
         }
     }
 
     /// Returns the earliest time, at or after `at`, at which this node may start a fencing attempt.
     pub fn next_start_time(&self, at: Timestamp) -> Timestamp {
+        if let Some(borrowed_at) = self.borrowed_at.filter(|begin| at <= *begin + self.start_window) {
+            return at.max(borrowed_at);
+        }
         let at = at.max(self.first_slot_at);
         let elapsed = at.since(self.first_slot_at).as_nanos().checked_rem(self.period.as_nanos()).unwrap_or(0);
         // The remainder is at most a difference of two timestamps, so it fits into a `u64`.

@@ -73,6 +73,9 @@ pub struct LiveView {
     /// is a member (R-TAKE-21).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub data_owners: BTreeMap<GroupId, NodeName>,
+    /// The nodes that a fence command may still switch off. They keep their groups, but get no others (R-PAIR-9).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub fence_targets: BTreeSet<NodeName>,
     /// The constraints, orders and failure policy in force.
     #[serde(skip)]
     pub model: CompiledModel,

@@ -153,6 +153,10 @@ pub(crate) fn obstacle_for_group(
     if general.temporary.is_some() {
         return general.temporary.clone();
     }
+    let is_owner = || state.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *name);
+    if view.fence_targets.contains(name) && !is_owner() {
+        return waiting_obstacle(Condition::FenceTarget);
+    }
     unmet_check(state, view, group, name)
         .or_else(|| group_obstacle(state, view, group, name))
         .or_else(|| provider_obstacle(state, view, group, name))

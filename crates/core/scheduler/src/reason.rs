@@ -27,6 +27,7 @@ pub enum Condition {
     Unclean,
     Silent,
     CannotWrite,
+    FenceTarget,
     ShuttingDown,
     Maintenance,
     Probing,
@@ -129,6 +130,7 @@ const CONDITION_SPELLINGS: &[(Condition, &[&str], &str)] = &[
         "was not responding",
     ),
     (Condition::CannotWrite, &["cannot write its state"], "could not write its state"),
+    (Condition::FenceTarget, &["may still be switched off by a fence command"], "was being fenced"),
     (Condition::ShuttingDown, &["is shutting down", "is stopping"], "was shutting down"),
     (Condition::Maintenance, &["is in maintenance"], "was in maintenance"),
     (

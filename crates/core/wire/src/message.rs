@@ -158,6 +158,10 @@ pub struct Heartbeat {
     /// The tiebreaker in the sender's ha.cf, if any (protocol section 3).
     #[n(28)]
     pub tiebreaker: Option<Tiebreaker>,
+    /// The nodes that a fence command of the sender may still switch off (R-PAIR-9). `None` means that there are none.
+    #[n(29)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fence_targets: Option<Vec<NodeName>>,
 }
 
 /// A means other than fencing by which one node of a pair may continue without its peer.

@@ -91,6 +91,8 @@ pub(crate) struct HeartbeatV2 {
     unlisted_nodes: Option<Vec<NodeName>>,
     #[n(28)]
     tiebreaker: Option<Tiebreaker>,
+    #[n(29)]
+    fence_targets: Option<Vec<NodeName>>,
 }
 
 #[derive(Encode, Decode)]
@@ -157,6 +159,7 @@ impl From<&Heartbeat> for MessageV2 {
             watchdog: heartbeat.watchdog.clone(),
             unlisted_nodes: heartbeat.unlisted_nodes.clone(),
             tiebreaker: heartbeat.tiebreaker,
+            fence_targets: heartbeat.fence_targets.clone(),
             names: names.0,
         })
     }
@@ -211,6 +214,7 @@ impl MessageV2 {
             watchdog: heartbeat.watchdog,
             unlisted_nodes: heartbeat.unlisted_nodes,
             tiebreaker: heartbeat.tiebreaker,
+            fence_targets: heartbeat.fence_targets,
         })))
     }
 }

@@ -158,7 +158,7 @@ fn fencing_delay_with(cluster: &ClusterConfig, pill_time: Duration) -> (Duration
         return (fence, 1);
     }
     let peer_turn = pairs()
-        .map(|(fencing_node, target)| fencing.head_start((fencing_node, target), pill_time, None))
+        .map(|(fencing_node, target)| fencing.turn_length(fencing_node, target, pill_time))
         .max()
         .unwrap_or_default();
     (peer_turn.saturating_add(fence), 2)
@@ -169,32 +169,6 @@ fn fencing_delay_with(cluster: &ClusterConfig, pill_time: Duration) -> (Duration
 pub fn max_fenced_failover_time(cluster: &ClusterConfig) -> Duration {
     let (fence_time, deadtimes) = fencing_delay(cluster);
     (cluster.timing.deadtime * deadtimes).saturating_add(fence_time).saturating_add(TAKEOVER_REACTION_TIME)
-}
-
-/// The time that a turn allows for cutting the power, in addition to the requests to the device.
-const POWER_CUT_TIME: Duration = Duration::from_secs(3);
-/// The number of requests that a fence is assumed to need. Each takes as long as a check of the device.
-const REQUESTS_PER_FENCE: u32 = 3;
-
-/// Returns the expected time of a fence with a device whose check takes `check_time`.
-pub fn expected_fence_time(check_time: Duration) -> Duration {
-    POWER_CUT_TIME.saturating_add(check_time.saturating_mul(REQUESTS_PER_FENCE))
-}
-
-/// Returns the failover times of a fenced pair whose devices respond at once: if the owner is off, and if it hangs.
-pub fn quick_fenced_failover_times(cluster: &ClusterConfig) -> Option<(Duration, Duration)> {
-    let (fencing, [first, second]) = (&cluster.fencing, &cluster.nodes[..]) else { return None };
-    if fencing.disk().is_some() {
-        return None;
-    }
-
-    // The nodes round their measurements up to whole seconds.
-    let measured = fencing.measures_turn.then_some(POWER_CUT_TIME + Duration::from_secs(1));
-    let directions = [(first, second), (second, first)];
-    let turn = directions.map(|nodes| fencing.head_start(nodes, Duration::ZERO, measured)).into_iter().max()?;
-    let if_hung = (cluster.timing.deadtime * 2).saturating_add(turn);
-    let reports_power = directions.iter().all(|(user, target)| fencing.can_query_power(user, target));
-    Some((if reports_power { cluster.timing.deadtime } else { if_hung }, if_hung))
 }
 
 /// Returns the longest failover time of a virtual IP with `tiebreaker disk`, excluding disk latency.

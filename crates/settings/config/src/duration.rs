@@ -36,10 +36,3 @@ pub fn parse(text: &str) -> Option<(Duration, bool)> {
     let total = u64::try_from(total).ok().filter(|total| *total <= MAX_DURATION_SECONDS * 1_000_000_000)?;
     Some((Duration::from_nanos(total), is_heartbeat_syntax))
 }
-
-/// Returns the longest time in one of Pacemaker's fencing delays, which is `TIME` or `NODE:TIME;NODE:TIME`. Returns `None` if
-/// no time is above zero.
-pub(crate) fn longest_delay(text: &str) -> Option<Duration> {
-    let times = text.split([';', ',', ' ', '\t']).filter_map(|entry| parse(entry.rsplit([':', '=']).next()?));
-    times.map(|(time, _)| time).filter(|time| !time.is_zero()).max()
-}

@@ -117,16 +117,17 @@ fn drop_unknown_targets(file: &mut HaCf) {
     file.cluster.fencing.topology.retain(|target, _| nodes.contains(target));
 }
 
-/// Sets the turn, and gives fence programs their default timeout unless the files set one.
+/// The time in which a node of a pair may repeat a failed attempt before its peer's turn, for example if the device was busy.
+const RETRY_WINDOW: Duration = Duration::from_secs(20);
+
+/// Sets the retry window, and gives fence programs their default timeout unless the files set one.
 fn apply_default_timeout(file: &mut HaCf, report: &mut Report) {
     let fencing = &mut file.cluster.fencing;
-    let delay = fencing.devices.iter().filter_map(|device| device.settings.delay).chain(fencing.turn).max();
-    fencing.turn = delay.or(file.has_fence_timeout.then_some(fencing.timeout));
-    fencing.measures_turn = fencing.turn.is_none() && fencing.is_configured();
-    if file.has_fence_timeout
-        || file.has_stonith_timeout
-        || fencing.devices.iter().all(|device| device.kind == FenceKind::Disk)
-    {
+    let has_program = fencing.devices.iter().any(|device| device.kind != FenceKind::Disk);
+    if has_program && !file.has_fence_timeout && !file.durations.contains_key("max_outage") {
+        fencing.retry_window = RETRY_WINDOW;
+    }
+    if file.has_fence_timeout || file.has_stonith_timeout || !has_program {
         return;
     }
 

@@ -55,10 +55,9 @@ pub(crate) use budget::min_disk_fence_timeout;
 pub use budget::{
     DISK_BAUD, LeaseBudget, MAX_SLOT_NAME_LEN, MIN_SLOT_READ_TIMEOUT, SCHEDULING_ALLOWANCE, SERIAL_HEARTBEAT_BYTES,
     SLOT_IO_TIMEOUT, SLOT_MARGIN, SLOT_READ_INTERVAL, STOP_OVERRUN, TAKEOVER_REACTION_TIME, TIEBREAKER_CHECK_INTERVAL,
-    TIEBREAKER_LEASE_MIN, disk_lock_read_interval, expected_fence_time, fencing_delay, lease_budget,
-    max_disk_lock_failover_time, max_fenced_failover_time, min_baud_for, pill_proof_time, pill_proof_time_for,
-    quick_fenced_failover_times, self_fence_budget, serial_heartbeat_time, serial_move_time, slot_read_timeout,
-    stop_budget, watchdog_feed_interval,
+    TIEBREAKER_LEASE_MIN, disk_lock_read_interval, fencing_delay, lease_budget, max_disk_lock_failover_time,
+    max_fenced_failover_time, min_baud_for, pill_proof_time, pill_proof_time_for, self_fence_budget,
+    serial_heartbeat_time, serial_move_time, slot_read_timeout, stop_budget, watchdog_feed_interval,
 };
 pub use characters::{find_invisible, name_odd_character};
 pub use crm::{crm_digest, find_changed_device, placeholder_groups, to_crm, with_devices_of, without_devices};

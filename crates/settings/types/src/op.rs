@@ -113,9 +113,12 @@ pub struct OpOptions {
     /// For [`OpAction::Probe`]: true if the resource counts as running unless its agent can determine its state.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub presumes_running: bool,
-    /// For [`OpAction::Stop`]: true if the stop follows a failure, so that it must not outlast its timeout.
+    /// For [`OpAction::Stop`]: true if the service has failed, so that the stop must not outlast its timeout.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub is_urgent: bool,
+    /// For [`OpAction::Stop`]: true if a fault has caused the stop, so that it may outlast its timeout only while it makes progress.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub follows_fault: bool,
 }
 
 impl OpOptions {

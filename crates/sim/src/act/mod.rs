@@ -186,6 +186,8 @@ pub enum SwitchMode {
     Works,
     /// Switches the node off only after 5 s.
     Slow,
+    /// Is unreachable for 4 s, in which the agent keeps trying unless it is cancelled, and switches the node off 1 s later.
+    Busy,
     /// Switches the node off within 100 ms, but confirms that only 5 s after the command.
     RespondsLate,
     /// The switch ignores the command, and never responds.
@@ -209,10 +211,11 @@ impl fmt::Display for ScenarioError {
     }
 }
 
-const AGENT_FAULT_KEYWORDS: [(&str, AgentFault); 13] = [
+const AGENT_FAULT_KEYWORDS: [(&str, AgentFault); 14] = [
     ("fails to start", AgentFault::FailStart),
     ("fails to stop", AgentFault::FailStop),
     ("hangs at start", AgentFault::HangStart),
+    ("never starts", AgentFault::NeverStarts),
     ("hangs at stop", AgentFault::HangStop),
     ("must be killed to stop", AgentFault::KillStop),
     ("is slow", AgentFault::Slow),
@@ -225,9 +228,10 @@ const AGENT_FAULT_KEYWORDS: [(&str, AgentFault); 13] = [
     ("outlasts its timeouts", AgentFault::Overruns),
 ];
 
-const SWITCH_KEYWORDS: [(&str, SwitchMode); 7] = [
+const SWITCH_KEYWORDS: [(&str, SwitchMode); 8] = [
     ("works", SwitchMode::Works),
     ("slow", SwitchMode::Slow),
+    ("busy", SwitchMode::Busy),
     ("says so late", SwitchMode::RespondsLate),
     ("hangs", SwitchMode::Hangs),
     ("fails", SwitchMode::Fails),

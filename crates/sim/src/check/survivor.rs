@@ -3,6 +3,7 @@
 
 use super::{Checker, Observation, ViolationReporter};
 use crate::act::{Act, SwitchMode};
+use crate::layout::ms;
 use crate::site::Site;
 use hearth_types::Timestamp;
 
@@ -76,7 +77,9 @@ impl MutualFencingChecker {
         }
 
         let is_late = |host: &&crate::host::Host| {
-            host.switch == SwitchMode::Slow || host.disk.is_slow(site.now) || !host.is_unfrozen()
+            let exceeds_timeout =
+                matches!(host.switch, SwitchMode::Slow | SwitchMode::Busy) && site.layout.fence_timeout <= ms(5000);
+            exceeds_timeout || host.disk.is_slow(site.now) || !host.is_unfrozen()
         };
         self.is_excused |= hosts.iter().any(is_late);
     }

@@ -114,7 +114,7 @@ impl ScenarioSetup {
             "on_fail" => layout.failure_policy = parse_on_fail(argument()?)?,
             "fence_timeout" => layout.fence_timeout = act::parse_duration(argument()?)?,
             "stonith_timeout" => {
-                (layout.fence_timeout, layout.derives_fence_turn) = (act::parse_duration(argument()?)?, true)
+                (layout.fence_timeout, layout.has_retry_window) = (act::parse_duration(argument()?)?, true)
             }
             "fence_agents" => layout.fence_agents = parse_bool(argument()?)?,
             "alert" => layout.alerts = parse_bool(argument()?)?,

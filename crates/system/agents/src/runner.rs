@@ -81,7 +81,7 @@ impl Agents {
 
     /// Runs one operation. Always returns, at the latest after its time limit, plus the grace period of a script
     /// that must be killed, plus, for a stop, the escalation stages of R-TAKE-8 ([`script::MAX_STOP_OVERRUN`]). The
-    /// limit is `request.timeout`, but a start or planned stop may outlast a timeout that is only the default. A probe
+    /// limit is `request.timeout`, but a start or stop may outlast a timeout that is only the default. A probe
     /// may first wait as long again for an action of the previous daemon.
     ///
     /// A start whose `not_after` has passed fails without doing anything (R-LEASE-5). Any number of operations may run
@@ -182,9 +182,19 @@ impl Agents {
                 let policy = self.mounts.get(&mount.directory).copied();
                 let mount = filesystem::Mount { policy, ..mount };
                 // A mount may have to check the file system or replay its journal.
-                let is_start = request.action == OpAction::Start;
-                let timeout = if is_start { self.scripts.time_limit(request, LONG_LIMIT) } else { request.timeout };
-                filesystem::run(&mount, request.action, timeout, cancel, remark).await
+                if request.action != OpAction::Start {
+                    return filesystem::run(&mount, request.action, request.timeout, cancel, remark).await;
+                }
+                let start = filesystem::run(
+                    &mount,
+                    request.action,
+                    self.scripts.time_limit(request, LONG_LIMIT),
+                    cancel,
+                    remark,
+                );
+                let result =
+                    self.scripts.unless_hung(request, || filesystem::working_tasks(&mount), Box::pin(start)).await;
+                result.unwrap_or_else(|message| OpOutcome::TimedOut { message })
             }
             Driver::Check => check::run(&self.scripts, request, cancel, &self.on_wait).await,
             Driver::VirtualMac(spec) => match self.virtual_macs.clone() {

@@ -13,6 +13,8 @@ use std::sync::{Mutex, PoisonError};
 
 const ECHO_REQUEST: [u8; 2] = [8, 128];
 const ECHO_REPLY: [u8; 2] = [0, 129];
+/// The sequence number by which a daemon recognises the echo requests with which its peer probes it (R-PAIR-2).
+const PEER_PROBE_SEQUENCE: [u8; 2] = *b"HT";
 
 /// A non-blocking sender of echo requests and receiver of their replies, for IPv4 and IPv6.
 #[derive(Debug)]
@@ -41,13 +43,22 @@ impl Pinger {
 
     /// Sends an echo request, and returns the payload that identifies its reply.
     pub fn send(&self, to: IpAddr) -> io::Result<u64> {
+        self.send_with_sequence(to, [0, 1])
+    }
+
+    /// Sends an echo request that [`Pinger::receive_with_probes`] recognises on the recipient.
+    pub(crate) fn probe_peer(&self, to: IpAddr) -> io::Result<u64> {
+        self.send_with_sequence(to, PEER_PROBE_SEQUENCE)
+    }
+
+    fn send_with_sequence(&self, to: IpAddr, sequence: [u8; 2]) -> io::Result<u64> {
         let mut payload = [0; 8];
         (&self.random).read_exact(&mut payload)?;
 
         let family = usize::from(to.is_ipv6());
         let mut packet = vec![ECHO_REQUEST[family], 0, 0, 0];
         packet.extend_from_slice(&self.identifier.to_be_bytes());
-        packet.extend_from_slice(&[0, 1]);
+        packet.extend_from_slice(&sequence);
         packet.extend_from_slice(&payload);
         if to.is_ipv4() {
             // For IPv6, the kernel fills in the checksum.
@@ -66,13 +77,19 @@ impl Pinger {
     /// Returns the sender and payload of each reply that has arrived. Replies to other programs are included, so the
     /// caller must compare the payloads with those that it sent.
     pub fn receive(&self) -> Vec<(IpAddr, u64)> {
-        let mut replies = Vec::new();
+        self.receive_with_probes().0
+    }
+
+    /// Returns the replies, and whether a peer's probe has arrived. A raw socket receives every request that the kernel answers.
+    pub(crate) fn receive_with_probes(&self) -> (Vec<(IpAddr, u64)>, bool) {
+        let (mut replies, mut is_probed) = (Vec::new(), false);
         for socket in std::iter::once(&self.v4).chain(&self.v6) {
             let mut buffer = [0; 2048];
             // Each pending error, such as an unreachable host, is reported once and carries no reply.
             loop {
                 match recvfrom::<SockaddrStorage>(socket.as_raw_fd(), &mut buffer) {
                     Ok((length, from)) => {
+                        is_probed |= is_peer_probe(&buffer[..length]);
                         replies
                             .extend(from.and_then(|from| Some((sender_ip(&from)?, parse_reply(&buffer[..length])?))));
                     }
@@ -81,7 +98,7 @@ impl Pinger {
                 }
             }
         }
-        replies
+        (replies, is_probed)
     }
 
     /// Returns the sockets to poll: the IPv4 socket, and the IPv6 socket if there is one.
@@ -102,16 +119,20 @@ fn sender_ip(from: &SockaddrStorage) -> Option<IpAddr> {
     v4.or_else(|| from.as_sockaddr_in6().map(|from| IpAddr::V6(from.ip())))
 }
 
-/// Returns the payload of an echo reply. Skips the IP header, which a raw IPv4 socket includes.
-fn parse_reply(packet: &[u8]) -> Option<u64> {
+/// Returns an echo message of one of the given types. Skips the IP header, which a raw IPv4 socket includes.
+fn echo_message(packet: &[u8], kinds: [u8; 2]) -> Option<&[u8]> {
     let first = *packet.first()?;
     let header_len = if first >> 4 == 4 && first & 0x0f >= 5 { usize::from(first & 0x0f) * 4 } else { 0 };
-    let icmp = packet.get(header_len..)?;
-    let kind = *icmp.first()?;
-    if !ECHO_REPLY.contains(&kind) {
-        return None;
-    }
-    Some(u64::from_be_bytes(icmp.get(8..16)?.try_into().ok()?))
+    packet.get(header_len..header_len + 16).filter(|icmp| kinds.contains(&icmp[0]))
+}
+
+/// Returns the payload of an echo reply.
+fn parse_reply(packet: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(echo_message(packet, ECHO_REPLY)?[8..].try_into().ok()?))
+}
+
+fn is_peer_probe(packet: &[u8]) -> bool {
+    echo_message(packet, ECHO_REQUEST).is_some_and(|icmp| icmp[6..8] == PEER_PROBE_SEQUENCE)
 }
 
 #[cfg(test)]

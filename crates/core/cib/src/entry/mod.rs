@@ -264,6 +264,9 @@ pub enum Entry {
         change: Override,
         /// The name of the operator who issued the command.
         by: String,
+        /// For a drain or its end: the new watch over the drain. `None` keeps the current one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        guard: Option<crate::DrainGuard>,
     },
     /// A node's report about one of its resources.
     Report(Report),

@@ -108,6 +108,7 @@ fn a_group_does_not_return_to_a_fenced_or_drained_node() {
         request: cluster.request_id(2),
         change: Override::Standby("a".into()),
         by: "root".into(),
+        guard: None,
     };
     for entry in [fence, drain] {
         let mut cluster = cluster_after_loss(Capability::ReturnInMaintenance.version());

@@ -192,7 +192,10 @@ fn other_entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
         ("", Entry::Clear { request: request(1), subject: ClearSubject::All }),
         ("it", maintenance_entry(request(1))),
         ("", Entry::Version { request: request(1), version: crate::versions::test_version(1, 7) }),
-        ("standby", Entry::Override { request: request(1), change: Override::Standby(name()), by: "root".into() }),
+        (
+            "standby",
+            Entry::Override { request: request(1), change: Override::Standby(name()), by: "root".into(), guard: None },
+        ),
         ("", Entry::Limit { group: "10.0.0.1".into(), first_excluded: Some("web".into()), reason: "test".into() }),
         ("", Entry::Graph { digest: cluster.0.digest, source: Default::default() }),
         ("", rewrite_entry(request(1))),

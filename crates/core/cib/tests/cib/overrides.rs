@@ -11,7 +11,7 @@ fn new_cluster() -> Cluster {
 }
 
 fn override_entry(cluster: &Cluster, change: Override) -> Entry {
-    Entry::Override { request: cluster.request_id(cluster.0.applied.0), change, by: "root".into() }
+    Entry::Override { request: cluster.request_id(cluster.0.applied.0), change, by: "root".into(), guard: None }
 }
 
 fn limit_entry(from: Option<&str>) -> Entry {

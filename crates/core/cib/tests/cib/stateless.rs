@@ -29,7 +29,7 @@ fn stateless_restart_ignores_lost_node_from_wire_version_7() {
     {
         let mut cluster = cluster_after_failover(version);
         let change = Override::Restart(vec!["proxy".into()]);
-        cluster.apply_ok(Entry::Override { request: cluster.request_id(1), change, by: "root".into() });
+        cluster.apply_ok(Entry::Override { request: cluster.request_id(1), change, by: "root".into(), guard: None });
         assert!(!cluster.0.overrides.restarting.is_empty());
         cluster.apply_report("a", "proxy", ReportKind::Stopped);
         assert_eq!((cluster.0.overrides.restarting.is_empty(), cluster.is_flagged("proxy", "b")), (is_complete, true));

@@ -8,10 +8,10 @@ use crate::dc::Dc;
 use crate::effects::refused;
 use crate::requests::names::{NameTarget, resolve_name};
 use crate::requests::overrides::is_resource_changing;
-use crate::requests::{CommandGoal, CommandProposal, Requests, Undo};
+use crate::requests::{CommandGoal, CommandProposal, Requests};
 use crate::resources::addressing::{AnycastStatus, anycast_attribute};
 use hearth_api::{Reply, ResourceAction};
-use hearth_cib::{Capability, ClusterState, Entry, Override};
+use hearth_cib::{Capability, ClusterState, DrainGuard, Entry, Override};
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -278,9 +278,10 @@ pub(crate) fn override_request(
     let OverrideCommand { change, groups, may_undo } = command;
     let request = requests.next_request(cluster);
     let description = change.to_string();
-    let entry = Entry::Override { request: request.clone(), change: change.clone(), by: requester.to_owned() };
-    let goal =
-        CommandGoal::Overridden { change, began: None, checked: None, undo: may_undo.then_some(Undo::OnFailure) };
+    let is_guarded = matches!(change, Override::Standby(_)) && !groups.is_empty();
+    let guard = is_guarded.then(|| DrainGuard { groups: groups.clone(), may_undo, undo_reason: None });
+    let entry = Entry::Override { request: request.clone(), change: change.clone(), by: requester.to_owned(), guard };
+    let goal = CommandGoal::Overridden { change, began: None, checked: None, undo_reason: None };
     Ok(CommandProposal { groups, wait, ..CommandProposal::new(request, entry, goal) }.with_event(
         "record",
         description,

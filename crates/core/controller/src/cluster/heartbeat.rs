@@ -155,6 +155,7 @@ pub(crate) fn has_same_content(a: &Heartbeat, b: &Heartbeat) -> bool {
         && a.wire_version == b.wire_version
         && a.gated_addresses == b.gated_addresses
         && a.tiebreaker == b.tiebreaker
+        && a.fence_targets == b.fence_targets
         && a.incarnation == b.incarnation
         && has_same_quorum_report(a, b)
         && has_same_liveness_view(a, b)

@@ -13,6 +13,7 @@ mod blocked_ports;
 mod boot;
 pub(crate) mod connectivity;
 mod data_owners;
+mod fence_targets;
 pub(crate) mod foreign_addresses;
 mod graph;
 pub(crate) mod heartbeat;
@@ -122,6 +123,9 @@ pub(crate) struct Cluster {
     /// The time at which those groups stop waiting for nodes that have rejoined.
     #[serde(default)]
     data_returns_end_at: Timestamp,
+    /// The nodes that a fence command of this node may still switch off.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    local_fence_targets: Vec<NodeName>,
 }
 
 impl Cluster {
@@ -284,6 +288,7 @@ impl Cluster {
             failed_at: BTreeMap::new(),
             adoptions: Default::default(),
             data_owners: BTreeMap::new(),
+            local_fence_targets: Vec::new(),
             data_returns_end_at: Timestamp::ZERO,
             reported_pings: 0,
             shutdown: None,

@@ -101,6 +101,7 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry, is_edit: bool) {
         Entry::Limit { group, first_excluded, reason } => {
             group_limited_event((group, label(group)), first_excluded.as_ref(), reason)
         }
+        Entry::Override { guard: Some(guard), .. } if guard.groups.is_empty() => return,
         Entry::Override { change, by: requester, .. } => override_event(change, requester),
         Entry::Report(report) => return report_resource_event(cx, report),
         Entry::Move { by, .. } if by == hearth_cib::DATA_RETURN_AUTHOR => return,

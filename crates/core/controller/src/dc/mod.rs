@@ -4,6 +4,7 @@ pub(crate) mod admission;
 mod adoption;
 mod configuration;
 mod connectivity;
+mod drains;
 pub(crate) mod entry_events;
 pub(crate) mod failure_expiry;
 pub(crate) mod flap_damping;
@@ -39,6 +40,9 @@ pub(crate) struct Dc {
     /// The nodes and resources that are flapping.
     #[serde(rename = "flaps")]
     flap_damping: FlapDamping,
+    /// The last applied entry when the drains in progress were last evaluated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    drains_checked_at: Option<Index>,
     /// The number of placements that have been requested from the driver.
     #[serde(default)]
     #[serde(rename = "placements")]
@@ -120,6 +124,7 @@ impl Dc {
             foreign_addresses,
             blocked_ports: cluster.blocked_failbacks(),
             data_owners: cluster.data_owners().clone(),
+            fence_targets: cluster.fence_targets(),
             model: cluster.planning_model(),
         }
     }

@@ -257,6 +257,7 @@ impl Dc {
             && availability.quarantined == self.quarantined_nodes(cluster)
             && availability.foreign_addresses == cluster.foreign_addresses()
             && availability.blocked_ports == cluster.blocked_failbacks()
+            && availability.fence_targets == cluster.fence_targets()
             && availability.data_owners == *cluster.data_owners()
             && availability.model.rules == model.rules
             && availability.model.failure_policy == model.failure_policy

@@ -11,6 +11,7 @@ use crate::epoch::EpochState;
 use crate::epoch::blocking::address_conflict_remedy;
 use crate::epoch::proofs::address_holder_is_late;
 use crate::epoch::survivor::hosts_to_probe;
+use crate::fencing::turns::probing_begins_at;
 use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
@@ -133,7 +134,8 @@ impl EpochState {
             cx.fx.out.push(Output::ProbeAddresses { resources: self.probed_addresses.iter().cloned().collect() });
         }
 
-        let silent = cluster.pair_peer().filter(|peer| late || needs_host_probe(cluster, peer));
+        let may_fence_soon = !has_taken_over && probing_begins_at(cluster).is_some_and(|at| now >= at);
+        let silent = cluster.pair_peer().filter(|peer| late || may_fence_soon || needs_host_probe(cluster, peer));
         // Rejected packets count only while their source address answers probes (R-MEM-6).
         let is_refused = |peer: &NodeName| cluster.members().rejected_packets(peer, now).is_some();
         let peers: BTreeSet<NodeName> = silent

@@ -121,7 +121,8 @@ impl Fencing {
             let (id, task) = (self.next_id(), FenceTask::Status);
             let timeout = cluster.config().cluster.fencing.timeout_for(device, task);
             let device = Box::new(device.clone());
-            out.push(Output::Fence { id, device, node: node.clone(), task, timeout, last_packet_at: None });
+            let last_packet_at = cluster.last_heard_at(node);
+            out.push(Output::Fence { id, device, node: node.clone(), task, timeout, last_packet_at });
             pending_commands.push((id, index));
         }
 

@@ -1,11 +1,9 @@
 //! Decides whether a fence device's confirmation counts, or is contradicted by packets from the node (R-TAKE-1).
 
 use crate::cluster::Cluster;
-use crate::fencing::results::FenceAttempt;
 use crate::fencing::{FenceTarget, Fencing};
 use hearth_cib::{ClusterState, FenceConfirmation};
 use hearth_config::{FenceDevice, FenceKind};
-use hearth_fencer::Fence;
 use hearth_types::{Index, NodeName, ResourceId, Timestamp};
 
 /// Returns true if the fence was confirmed by a poison pill on a shared disk.
@@ -95,17 +93,6 @@ impl Fencing {
     /// Returns true if an operator has confirmed on this node that `node` is off.
     pub(crate) fn is_confirmed_by_operator(&self, node: &NodeName) -> bool {
         self.operator_confirmations.contains_key(node)
-    }
-
-    /// Returns true if a command to switch the node off is under way, or has succeeded since its last packet. Such a node is
-    /// not admitted, because it would lose power while it starts resources.
-    pub(crate) fn is_switching_off(&self, cluster: &Cluster, node: &NodeName) -> bool {
-        let is_under_way =
-            |fence: &Fence| fence.confirmed().is_none() && (fence.is_running() || fence.is_partly_confirmed());
-        let mut fenced_at =
-            self.history.iter().filter(|attempt| attempt.node == *node).filter_map(FenceAttempt::fenced_at);
-        self.fences.get(node).is_some_and(|target| is_under_way(&target.fence))
-            || fenced_at.any(|at| cluster.last_heard_at(node).is_some_and(|heard_at| heard_at <= at))
     }
 
     /// Returns true if the devices have confirmed the fence, but a resource was flagged as active on `node` after the

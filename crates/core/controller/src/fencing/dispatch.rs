@@ -11,6 +11,7 @@ use crate::fencing::turns::end_of_skipped_turns;
 use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
+use hearth_config::FenceKind;
 use hearth_types::{FenceTask, Index, NodeName, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -59,6 +60,18 @@ impl Fencing {
         for (node, target) in previous {
             let is_pending = required.contains(&node) && target.fence.confirmed().is_none();
             let switches_on = !required.contains(&node) && target.fence.due_power_on().is_some();
+            // A poison pill cannot be taken back, and a fence after a failed stop is aimed at a node that is alive.
+            let is_pill =
+                |index: usize| cluster.fence_devices().get(index).is_some_and(|it| it.kind == FenceKind::Disk);
+            let has_returned =
+                !required.contains(&node) && target.incarnation.is_none() && cluster.members().is_alive(&node);
+            if has_returned
+                && !target.fence.running_device().is_some_and(is_pill)
+                && self.cancel_command(cx, &node, &target)
+            {
+                warn_if_left_off(cx, &node, &target.fence);
+                continue;
+            }
             if target.fence.is_running()
                 || is_pending
                 || switches_on
@@ -125,6 +138,7 @@ impl Fencing {
 
         // With several devices, `reboot` would switch one power supply on again before the next one is off.
         let task = if device.stays_off || !due.is_whole_level { FenceTask::Off } else { FenceTask::Reboot };
+        let timeout = cluster.config().cluster.fencing.timeout_for(&device, task);
         let requirement =
             if due.is_whole_level { String::new() } else { format!("; {} must each succeed", level.join(" and ")) };
         let text = format!("Fencing {node} with the fence device {} (action: {task}{requirement}).", device.name);
@@ -133,7 +147,7 @@ impl Fencing {
             // device. The incarnation that was recorded for the first command is therefore kept.
             let continues_level = target.fence.is_partly_confirmed();
             target.fence.on_command_issued(now, id);
-            target.applied_at_command = applied;
+            (target.applied_at_command, target.times_out_at) = (applied, now + timeout);
             target.incarnation = incarnation.or(target.incarnation.filter(|_| continues_level));
             target.last_command = Some(FenceCommand { task, device: device.name.clone(), level });
         }
@@ -146,7 +160,6 @@ impl Fencing {
         }
 
         cx.fx.events.record_cause(now, Severity::Warning, "fence-ordered", node, text);
-        let timeout = cluster.config().cluster.fencing.timeout_for(&device, task);
         cx.fx.out.push(Output::Fence {
             id,
             device: Box::new(device),

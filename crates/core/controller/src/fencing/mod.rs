@@ -8,6 +8,7 @@ mod confirmation;
 mod disk_keys;
 mod dispatch;
 pub(crate) mod failed_stop;
+mod in_flight;
 pub(crate) mod losses;
 mod never_seen;
 mod results;
@@ -48,6 +49,9 @@ pub(crate) struct FenceTarget {
     /// The newest command that was sent to a fence device for this node.
     #[serde(rename = "told")]
     pub last_command: Option<FenceCommand>,
+    /// The time until which the newest command to switch the node off may take effect.
+    #[serde(default)]
+    times_out_at: Timestamp,
 }
 
 /// A `hearth fence test` request that is waiting for device checks.
@@ -104,9 +108,11 @@ pub(crate) struct Fencing {
     #[serde(default)]
     #[serde(rename = "absent")]
     status_queries: BTreeMap<NodeName, absent::StatusQuery>,
-    /// The longest time that the responses of the current devices suggest for a fence, in whole seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    measured_seconds: Option<u64>,
+    /// The time until which a cancelled command may still switch each node off.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    cancelled_until: BTreeMap<NodeName, Timestamp>,
+    #[serde(default)]
+    probes: turns::HostProbes,
 }
 
 /// Getters for the other modules of the controller.
@@ -144,9 +150,10 @@ impl Fencing {
             let old = before.get(index)?;
             cluster.fence_devices().iter().position(|device| device.name == old.name && device.kind == old.kind)
         };
+        let running = self.fences.iter().filter(|(_, target)| target.fence.running_off_command().is_some());
+        self.cancelled_until.extend(running.map(|(node, target)| (node.clone(), target.times_out_at)));
         self.fences.retain(|_, target| target.fence.renumber_devices(new_index));
         self.device_checks.clear();
-        self.measured_seconds = None;
         self.clear_status_queries(cluster);
         self.device_tests.clear();
         self.disk_keys = disk_keys::KeyRegistration::default();
@@ -162,6 +169,7 @@ impl Fencing {
     /// Returns true if no node has to be fenced, and no request is pending.
     pub(crate) fn is_idle(&self) -> bool {
         self.fences.is_empty()
+            && self.cancelled_until.is_empty()
             && self.nodes_to_fence.is_empty()
             && self.manual_requests.is_empty()
             && self.operator_confirmations.is_empty()
@@ -202,8 +210,14 @@ impl Fencing {
             let left_off = existing.map(|existing| existing.fence.devices_left_off().clone());
             let mut fence = Fence::new(now, node.clone(), cluster.fence_levels(node), delay);
             fence.inherit_devices_left_off(left_off.unwrap_or_default());
-            let target =
-                FenceTarget { fence, generation, applied_at_command: Index(0), incarnation: None, last_command: None };
+            let target = FenceTarget {
+                fence,
+                generation,
+                applied_at_command: Index(0),
+                incarnation: None,
+                last_command: None,
+                times_out_at: now,
+            };
             self.fences.insert(node.clone(), target);
         }
         is_new
@@ -293,9 +307,8 @@ impl Fencing {
         // slot is needed for an operator's command, or if this node has booted alone and fences only a peer that is
         // already off.
         let takes_turns = !self.manual_requests.contains_key(peer) && !self.is_waiting_to_start_alone(cluster, lease);
-        let turns = fencing_time_slots(cluster, lease, now, peer).filter(|_| takes_turns);
-        if let Some((turns, target)) = turns.zip(self.fences.get_mut(peer)) {
-            target.fence.set_time_slots(turns);
+        if let Some(target) = self.fences.get_mut(peer).filter(|_| takes_turns) {
+            target.fence.set_time_slots(|| fencing_time_slots(cluster, lease, &self.probes, now, peer));
         }
 
         let hint = format!("if it is off, run `hearth node confirm-off {peer}`");

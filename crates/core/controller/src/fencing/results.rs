@@ -185,11 +185,8 @@ impl Fencing {
         duration: Duration,
     ) {
         let (cluster, now) = (cx.cluster, cx.now);
-        if self.handle_registration_result(cx, id, &result) {
+        if self.handle_registration_result(cx, id, &result) || self.handle_check_result(cx, id, &result) {
             return;
-        }
-        if self.handle_check_result(cx, id, &result) {
-            return result.iter().for_each(|_| self.record_response_time(FenceTask::Check, duration));
         }
 
         let mut found = None;
@@ -198,14 +195,13 @@ impl Fencing {
                 found = target.last_command.clone().map(|command| (node.clone(), command, ended));
             }
         }
-        // No match means that the configuration has changed since the command was issued. Its result is not evaluated
-        // against the new devices.
+        // No match means that the command was cancelled, or that the devices have changed since it was issued.
         let Some((node, command, ended)) = found else { return };
 
         let (severity, name, text) = self.describe_result(cluster, &node, &command, ended, &result);
         let (task, failed) = (command.task, severity == Severity::Error);
-        if !failed {
-            self.record_response_time(task, duration);
+        if ended == FenceProgress::Off {
+            self.cancelled_until.remove(&node);
         }
         if severity == Severity::Info {
             cx.note(severity, name, &node, text);

@@ -4,38 +4,89 @@ use crate::cluster::Cluster;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::resources::Resources;
+use hearth_cib::ClusterState;
 use hearth_fencer::{FenceTimeSlots, TimeSlotInputs};
-use hearth_types::{FenceTask, NodeName, Timestamp};
+use hearth_types::{NodeName, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// The node attribute that holds the number of seconds that the node's devices are expected to need for a fence.
-pub(crate) const FENCE_TIME_ATTRIBUTE: &str = "fence-seconds";
+/// The attribute of a node that yields the first turn to a peer whose probes arrive. Its value is [`CLAIM`] if the node can also
+/// tell whether its own network works, and therefore goes before a peer that runs more resources.
+pub(crate) const TURN_ATTRIBUTE: &str = "fence-turn";
+const CLAIM: &str = "first";
+
+/// The time after the last contact, in percent of `deadtime`, from which the first node must have listened for probes.
+const LISTENING_PERCENT: u32 = 55;
+/// The time in which a reply proves that the probe has reached the first node while that node was listening, and before its turn.
+/// The margins allow for the one `keepalive` by which the nodes may disagree about their last contact.
+const PROOF_PERCENT: RangeInclusive<u32> = 68..=87;
+
+/// The echo requests that the nodes of a pair have exchanged since they lost contact.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct HostProbes {
+    /// The time since which this node has been probing the peer's host. It receives the peer's probes only meanwhile.
+    listening_since: Option<Timestamp>,
+    /// The time at which the peer's newest probe arrived.
+    received_at: Timestamp,
+    /// The time of the newest reply that arrived within [`PROOF_PERCENT`].
+    proven_at: Timestamp,
+}
 
 impl Fencing {
-    /// Raises the expected time of a fence after a command that has succeeded. The time never falls, because a change that only one
-    /// node knows of lets the turns overlap.
-    pub(super) fn record_response_time(&mut self, task: FenceTask, duration: Duration) {
-        let expected = match task {
-            FenceTask::Check => hearth_config::expected_fence_time(duration),
-            FenceTask::Off | FenceTask::Reboot => duration,
-            FenceTask::On | FenceTask::Status => return,
-        };
-        self.measured_seconds = self.measured_seconds.max(Some(expected.as_secs().saturating_add(1)));
+    pub(crate) fn set_listening_since(&mut self, since: Option<Timestamp>) {
+        self.probes.listening_since = since;
     }
 
-    /// Returns the value of [`FENCE_TIME_ATTRIBUTE`], or `None` if it is not needed or a device has never responded.
-    pub(crate) fn fence_time_attribute(&self, cluster: &Cluster) -> Option<String> {
-        let is_needed = !cluster.has_majority_leases() && cluster.config().cluster.fencing.measures_turn;
-        let is_complete = || self.device_checks.values().all(|check| check.last_success_at.is_some());
-        self.measured_seconds.filter(|_| is_needed && is_complete()).map(|seconds| seconds.to_string())
+    /// Records a probe from the peer's daemon, which is therefore running and may borrow the first turn.
+    pub(crate) fn record_peer_probe(&mut self, now: Timestamp) {
+        self.probes.received_at = now;
+    }
+
+    /// Records an echo reply from the host of `peer`.
+    pub(crate) fn record_probe_reply(&mut self, cluster: &Cluster, now: Timestamp, peer: &NodeName) {
+        let Some(contact) = last_two_way_contact(cluster, peer) else { return };
+        let at = |percent: &u32| contact + cluster.longest_deadtime(peer) * *percent / 100;
+        if (at(PROOF_PERCENT.start())..=at(PROOF_PERCENT.end())).contains(&now) {
+            self.probes.proven_at = now;
+        }
     }
 }
 
-/// Returns the longer of the fence times in the cluster state, or `None` unless both nodes have published one.
-fn agreed_fence_time(cluster: &Cluster, peer: &NodeName) -> Option<Duration> {
-    let state = cluster.cluster_state()?;
-    let seconds = |node: &NodeName| state.attribute(node, FENCE_TIME_ATTRIBUTE)?.parse::<u64>().ok();
-    Some(Duration::from_secs(seconds(cluster.local())?.max(seconds(peer)?)))
+/// Returns the time at which this node of a fenced pair begins to probe its silent peer, well before [`LISTENING_PERCENT`].
+pub(crate) fn probing_begins_at(cluster: &Cluster) -> Option<Timestamp> {
+    let settings = &cluster.config().cluster;
+    let peer = settings.fencing.is_configured().then(|| cluster.pair_peer())??;
+    Some(cluster.members().silent_since(&peer) + settings.timing.deadtime * 3 / 10)
+}
+
+/// Returns the value of [`TURN_ATTRIBUTE`], or `None` unless this node is one of a fenced pair.
+pub(crate) fn turn_attribute(cluster: &Cluster) -> Option<String> {
+    let settings = &cluster.config().cluster;
+    let has_claim = || cluster.knows_third_machine() && !settings.fencing.prefers_owner;
+    (settings.fencing.is_configured() && settings.nodes.len() == 2)
+        .then(|| if has_claim() { CLAIM } else { "second" }.to_owned())
+}
+
+/// Returns whether `local` has the first turn, and whether that turn can be borrowed. Both nodes get the same order from the same
+/// state.
+///
+/// The backup node goes first if it can, because the clients of a hung owner are waiting, and those of a healthy one are not.
+fn turn_order(state: &ClusterState, local: &NodeName, peer: &NodeName) -> (bool, bool) {
+    let rank = |node| (state.resources_active_on(node).count(), std::cmp::Reverse(node));
+    let (owner, backup) = if rank(local) > rank(peer) { (local, peer) } else { (peer, local) };
+    let can_borrow = [local, peer].iter().all(|node| state.attribute(node, TURN_ATTRIBUTE).is_some());
+    let has_claim = can_borrow && state.attribute(backup, TURN_ATTRIBUTE) == Some(CLAIM);
+    (local == if has_claim { backup } else { owner }, can_borrow)
+}
+
+/// Returns true if the peer may have applied entries that this node has only accepted, and that change the order of the turns.
+fn is_order_in_doubt(cluster: &Cluster, peer: &NodeName) -> bool {
+    let Some(state) = cluster.cluster_state() else { return false };
+    let (order, mut next) = (turn_order(state, cluster.local(), peer), state.clone());
+    cluster.replica().undecided_entries().any(|entry| {
+        next.apply(next.applied.next(), entry).is_ok() && turn_order(&next, cluster.local(), peer) != order
+    })
 }
 
 /// Returns the time slots in which this node may fence its peer. The slots of the two nodes alternate, so that they
@@ -43,10 +94,38 @@ fn agreed_fence_time(cluster: &Cluster, peer: &NodeName) -> Option<Duration> {
 pub(super) fn fencing_time_slots(
     cluster: &Cluster,
     lease: &Lease,
+    probes: &HostProbes,
     now: Timestamp,
     peer: &NodeName,
 ) -> Option<FenceTimeSlots> {
-    time_slot_inputs(cluster, lease, now, peer).map(FenceTimeSlots::new)
+    let (local_slot_length, peer_slot_length) = slot_lengths(cluster, lease, peer)?;
+    let (settings, local, deadtime) = (&cluster.config().cluster, cluster.local(), cluster.longest_deadtime(peer));
+    let (has_first_slot, can_borrow) =
+        cluster.cluster_state().map_or((local < peer, false), |state| turn_order(state, local, peer));
+
+    // The slots count from the last two-way contact. Both nodes compute nearly the same time for it, however late they
+    // notice the loss.
+    let contact = last_two_way_contact(cluster, peer);
+    let was_listening = probes
+        .listening_since
+        .zip(contact)
+        .is_some_and(|(since, contact)| since <= contact + deadtime * LISTENING_PERCENT / 100);
+    let yields = has_first_slot && can_borrow && (!was_listening || Some(probes.received_at) > contact);
+
+    let (reached, total) = cluster.connectivity().ping_counts(now, settings.timing.lease());
+    let is_connected = !cluster.connectivity().has_dark_address_interface() && (total == 0 || reached * 2 > total);
+    let heartbeat = cluster.members().peer(peer).and_then(|view| view.last_heartbeat.as_ref());
+    let is_target = heartbeat.and_then(|it| it.fence_targets.as_ref()).is_some_and(|nodes| nodes.contains(local));
+
+    Some(FenceTimeSlots::new(TimeSlotInputs {
+        origin: contact.map_or(now, |at| at + deadtime),
+        local_slot_length,
+        peer_slot_length,
+        has_first_slot,
+        skips_slot: yields || !is_connected || is_target || contact.is_none() || is_order_in_doubt(cluster, peer),
+        borrows_slot: !has_first_slot && can_borrow && Some(probes.proven_at) > contact,
+        start_window: cluster.longest_lease(peer) + settings.fencing.retry_window,
+    }))
 }
 
 /// Returns the time at which both nodes have had one turn to fence, if the lost peer may fence outside the turns that this node
@@ -58,7 +137,8 @@ pub(super) fn end_of_skipped_turns(
     now: Timestamp,
     peer: &NodeName,
 ) -> Option<Timestamp> {
-    let inputs = time_slot_inputs(cluster, lease, now, peer).filter(|_| !cluster.members().is_alive(peer))?;
+    let (local_length, peer_length) =
+        slot_lengths(cluster, lease, peer).filter(|_| !cluster.members().is_alive(peer))?;
     let (contact, heard_at) = (last_two_way_contact(cluster, peer)?, cluster.members().peer(peer)?.last_received_at);
     let deadtime = cluster.longest_deadtime(peer);
 
@@ -68,9 +148,9 @@ pub(super) fn end_of_skipped_turns(
         heard_at + deadtime
     } else {
         // A fence for a failure does not wait for a turn.
-        resources.executor().awaits_fence().then_some(inputs.origin)?
+        resources.executor().awaits_fence().then_some(contact + deadtime)?
     };
-    Some(origin + inputs.local_slot_length + inputs.peer_slot_length)
+    Some(origin + local_length + peer_length)
 }
 
 fn last_two_way_contact(cluster: &Cluster, peer: &NodeName) -> Option<Timestamp> {
@@ -78,34 +158,18 @@ fn last_two_way_contact(cluster: &Cluster, peer: &NodeName) -> Option<Timestamp>
     Some(view.last_received_at.min(view.received_by_peer_at)).filter(|at| *at > Timestamp::ZERO)
 }
 
-fn time_slot_inputs(cluster: &Cluster, lease: &Lease, now: Timestamp, peer: &NodeName) -> Option<TimeSlotInputs> {
-    let (settings, local) = (&cluster.config().cluster, cluster.local());
-    let (timing, pill_delay) = (&settings.timing, lease.watchdog().pill_proof_delay(cluster));
-    let measured = agreed_fence_time(cluster, peer);
-    let local_fence_time = settings.fencing.head_start((local, peer), pill_delay, measured);
-    let peer_fence_time = match cluster.peer_may_have_own_fence_devices(peer) {
-        true => local_fence_time,
-        false => {
-            Some(settings.fencing.head_start((peer, local), pill_delay, measured)).filter(|time| !time.is_zero())?
-        }
+/// Returns the lengths of this node's time slot and of the peer's, or `None` if the peer has no fence device for this node.
+fn slot_lengths(cluster: &Cluster, lease: &Lease, peer: &NodeName) -> Option<(Duration, Duration)> {
+    let (fencing, local) = (&cluster.config().cluster.fencing, cluster.local());
+    let pill_delay = lease.watchdog().pill_proof_delay(cluster);
+    let local_time = fencing.turn_length(local, peer, pill_delay);
+    let peer_time = match cluster.peer_may_have_own_fence_devices(peer) {
+        true => local_time,
+        false => Some(fencing.turn_length(peer, local, pill_delay)).filter(|time| !time.is_zero())?,
     };
-
-    // The slots count from the last two-way contact. Both nodes compute nearly the same time for it, however late they
-    // notice the loss.
-    let contact = last_two_way_contact(cluster, peer);
-    let (reached, total) = cluster.connectivity().ping_counts(now, timing.lease());
-    let weight = |node: &NodeName| cluster.cluster_state().map_or(0, |state| state.resources_active_on(node).count());
-    let (local_weight, peer_weight) = (weight(local), weight(peer));
 
     // Both nodes use the longer deadtime. If each used its own, their time slots could overlap and they could switch
     // each other off.
     let deadtime = cluster.longest_deadtime(peer);
-    Some(TimeSlotInputs {
-        origin: contact.map_or(now, |at| at + deadtime),
-        local_slot_length: local_fence_time + deadtime,
-        peer_slot_length: peer_fence_time + deadtime,
-        has_first_slot: local_weight > peer_weight || (local_weight == peer_weight && local < peer),
-        is_connected: !cluster.connectivity().has_dark_address_interface() && (total == 0 || reached * 2 > total),
-        start_window: cluster.longest_lease(peer),
-    })
+    Some((local_time + deadtime, peer_time + deadtime))
 }

@@ -113,6 +113,7 @@ impl Lease {
             watchdog: self.watchdog.heartbeat_report(),
             unlisted_nodes: cluster.unlisted().unlisted_nodes(now, timing.deadtime),
             tiebreaker: cluster.local_tiebreaker(),
+            fence_targets: cluster.local_fence_targets(),
         }
     }
 

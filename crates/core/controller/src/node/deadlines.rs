@@ -26,6 +26,8 @@ impl Node {
             TimerKind::Silence,
         );
         earliest.add_evaluation(self.dc.next_deadline(&self.cluster), TimerKind::Silence);
+        let probing = crate::fencing::turns::probing_begins_at(&self.cluster);
+        earliest.add_evaluation(probing.filter(|at| *at > self.cluster.last_wake_at()), TimerKind::Silence);
         earliest.add_evaluation(
             self.epoch.next_deadline(self.cluster.last_wake_at(), self.cluster.quiet_period()),
             TimerKind::Silence,

@@ -4,7 +4,7 @@ use crate::admin::shutdown::{finish_shutdown, notify_peer_of_leave, request_leav
 use crate::admin::stop_all::broadcast_stop;
 use crate::dc::flap_damping::QUARANTINES_ATTRIBUTE;
 use crate::epoch::resign::{peer_can_continue_alone, send_resignation, should_stop_for_peer};
-use crate::fencing::turns::FENCE_TIME_ATTRIBUTE;
+use crate::fencing::turns::{TURN_ATTRIBUTE, turn_attribute};
 use crate::node::Node;
 use crate::report::addressing::{LOCAL_SETTINGS_ATTRIBUTE, local_settings};
 use crate::resources::adoption::advance_adoption;
@@ -135,7 +135,7 @@ impl Node {
             hearth_forecast::CANNOT_FENCE_ATTRIBUTE,
             self.fencing.unfenceable_nodes(cluster),
         );
-        attributes.set_local_attribute(cluster, now, FENCE_TIME_ATTRIBUTE, self.fencing.fence_time_attribute(cluster));
+        attributes.set_local_attribute(cluster, now, TURN_ATTRIBUTE, turn_attribute(cluster));
         attributes.set_local_attribute(cluster, now, hearth_forecast::CANNOT_LOCK_ATTRIBUTE, cannot_lock);
         attributes.set_local_attribute(cluster, now, LOCAL_SETTINGS_ATTRIBUTE, local_settings(cluster, state));
     }
@@ -266,7 +266,15 @@ impl Node {
     /// Carries out an output of the executor. Commands for the local host are passed on to the driver.
     fn handle_executor_output(&mut self, now: Timestamp, output: ExecutorOutput) {
         match output {
-            ExecutorOutput::StartOp(request) => {
+            ExecutorOutput::StartOp(mut request) => {
+                if request.action == OpAction::Stop
+                    && let Some(state) = self.cluster.cluster_state()
+                {
+                    let group = state.model.resource(&request.resource.id).map(|(group, _)| &group.id);
+                    let incident = group.and_then(|group| self.fx.alerts.history.incidents.ongoing(group));
+                    request.options.follows_fault |=
+                        incident.is_some_and(|it| it.kind == hearth_api::IncidentKind::Fault);
+                }
                 if request.action == OpAction::Start && request.resource.address().is_some() {
                     // Open the gate together with the address, and not up to an eighth of a lease later.
                     self.lease.request_gate_tick();

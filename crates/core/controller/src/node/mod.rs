@@ -229,6 +229,7 @@ impl Node {
             }
             Input::AddressProbeFailed { resource, error } => self.epoch.record_probe_error(&resource, error),
             Input::PeerAnswered { node, hardware, is_echo } => self.on_host_reply(now, &node, hardware, is_echo),
+            Input::ProbedByPeer => self.fencing.record_peer_probe(now),
             Input::Listening(is_listening) => cluster.handle_listening_change(fx, now, is_listening),
             Input::PeerRefused { node, address, reason } => {
                 if cluster.handle_peer_refused(fx, now, node, address, reason) {
@@ -377,6 +378,8 @@ impl Node {
         self.lease.forget_moved_addresses(&mut self.cluster, &self.resources, now);
         self.renew_lease(now);
         self.fencing.clear_nodes_to_fence();
+        self.fencing.publish_targets(&mut self.cluster, now);
+        self.fencing.set_listening_since(self.epoch.peer_probed_since());
         self.fencing.update_fencing_right(&self.cluster, &self.lease, &mut self.fx);
 
         let was_confirmed = self.lease.confirmed();

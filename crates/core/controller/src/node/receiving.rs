@@ -290,6 +290,9 @@ impl Node {
 
     /// Handles a reply from one of the peer's own addresses.
     pub(super) fn on_host_reply(&mut self, now: Timestamp, node: &NodeName, hardware: Option<String>, is_echo: bool) {
+        if hardware.is_none() {
+            self.fencing.record_probe_reply(&self.cluster, now, node);
+        }
         let lease = self.cluster.config().cluster.timing.lease();
         self.cluster.connectivity_mut().probes.on_peer_reply(now, node, (hardware, is_echo), lease);
         self.epoch.record_peer_reply(now, node);

@@ -208,6 +208,7 @@ impl Node {
         if !awaits_possible_survivor(&self.cluster, now) {
             self.dc.propose_plan(&mut self.cluster, &mut self.requests, &mut self.fencing, &mut self.fx);
             self.dc.end_data_returns(&mut self.cluster);
+            self.dc.follow_drains(context!(mut self, now), &mut self.requests);
         }
         // Until the plan has placed it, the group of a lost node would count as running nowhere, and lose its failures.
         self.dc.propose_expired_failures(&mut self.cluster, now);

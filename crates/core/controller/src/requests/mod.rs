@@ -8,7 +8,7 @@ pub(crate) mod overrides;
 use crate::Severity;
 use crate::agreement::{Agreement, RETRY_INTERVAL};
 use crate::cluster::Cluster;
-use crate::context::{Context, ContextMut};
+use crate::context::ContextMut;
 use crate::effects::{Effects, refused};
 use crate::requests::outcomes::{GroupOutcomes, command_outcome};
 use hearth_api::{GroupSelector, Reply, TimelineEvent};
@@ -22,8 +22,6 @@ use std::time::Duration;
 /// The most commands that may be pending at once. Further ones are refused. Each usually has an operator waiting at a
 /// terminal.
 const MAX_PENDING_COMMANDS: usize = 64;
-/// The token of a command whose client has had its reply.
-const NO_CLIENT: u64 = 0;
 /// The shortest time between two status updates for a watcher.
 const WATCH_PERIOD: Duration = Duration::from_millis(100);
 
@@ -45,10 +43,6 @@ pub(crate) struct PendingCommand {
 }
 
 impl PendingCommand {
-    fn undo(&self) -> Option<&Undo> {
-        if let CommandGoal::Overridden { undo, .. } = &self.goal { undo.as_ref() } else { None }
-    }
-
     fn ends_maintenance(&self) -> bool {
         matches!(self.entry, Entry::Maintain { is_enabled: false, .. })
     }
@@ -79,18 +73,10 @@ pub(crate) enum CommandGoal {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         began: Option<Index>,
         checked: Option<Index>,
+        /// The reason for which the DC has undone a drain.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        undo: Option<Undo>,
+        undo_reason: Option<String>,
     },
-}
-
-/// The state of a drain that must not leave a group down.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Undo {
-    /// The drain will end if a group fails to start on the other nodes.
-    OnFailure,
-    /// The drain is being undone for this reason.
-    Because(String),
 }
 
 /// The pending commands, and the clients that follow the status or the timeline.
@@ -261,16 +247,9 @@ impl Requests {
         let now = cx.now;
         for mut command in std::mem::take(&mut self.pending) {
             if let Some(reply) = command_outcome(cx.cluster, now, &mut command, || alive(cx.cluster)) {
-                let is_unfinished = !command.wait && command.undo().is_some();
                 cx.fx.reply(command.token, reply, false);
-                self.pending.extend(is_unfinished.then_some(PendingCommand {
-                    token: NO_CLIENT,
-                    wait: true,
-                    ..command
-                }));
                 continue;
             }
-            self.begin_undo(&mut cx.shared(), &mut command);
             if now >= command.retry_at {
                 command.retry_at = now + agreement.dc_retry_interval(cx.cluster, RETRY_INTERVAL);
                 if !is_request_applied(cx.cluster, &command.request) {
@@ -283,24 +262,6 @@ impl Requests {
             }
             self.pending.push(command);
         }
-    }
-
-    /// Turns a drain that must be undone into the command that ends it.
-    fn begin_undo(&mut self, cx: &mut Context<'_>, command: &mut PendingCommand) {
-        let CommandGoal::Overridden { change, undo: Some(Undo::Because(reason)), .. } = &mut command.goal else {
-            return;
-        };
-        let Override::Standby(node) = change.clone() else { return };
-        cx.fx.events.record_cause(
-            cx.now,
-            Severity::Warning,
-            "change-reverted",
-            &node,
-            format!("Ending the drain of {node}, because {reason}."),
-        );
-        (*change, command.request, command.retry_at) = (Override::Online(node), self.next_request(cx.cluster), cx.now);
-        command.entry =
-            Entry::Override { request: command.request.clone(), change: change.clone(), by: "hearthd".to_owned() };
     }
 
     /// Registers a client that receives the status after every event.
@@ -344,9 +305,8 @@ impl Requests {
     pub(crate) fn forget_client(&mut self, token: u64) {
         self.watchers.retain(|watcher| *watcher != token);
         self.followers.retain(|follower| follower.token != token);
-        // A command that ends a maintenance is still resubmitted, because it may have to wait for a fence. A drain may have
-        // to be undone.
-        self.pending.retain(|pending| pending.token != token || pending.ends_maintenance() || pending.undo().is_some());
+        // A command that ends a maintenance is still resubmitted, because it may have to wait for a fence.
+        self.pending.retain(|pending| pending.token != token || pending.ends_maintenance());
         self.deferred.retain(|deferred| deferred.token != token);
     }
 

@@ -166,7 +166,7 @@ pub(crate) fn command_outcome(
         let text = format!("{node} is confirmed off; its groups can fail over.");
         return Some(Reply::Done { text, took_ms, notes: Vec::new() });
     }
-    if let CommandGoal::Overridden { change, began, checked, undo } = &mut command.goal {
+    if let CommandGoal::Overridden { change, began, checked, undo_reason } = &mut command.goal {
         if !command.wait {
             return Some(Reply::Done {
                 text: format!("In progress: {change}."),
@@ -176,8 +176,9 @@ pub(crate) fn command_outcome(
         }
         let is_new = checked.replace(state.applied) != Some(state.applied);
         let began = *began.get_or_insert(state.applied);
-        return is_new
-            .then(|| override_outcome(cluster, state, (change, began, undo), &command.groups, took_ms, alive))?;
+        return is_new.then(|| {
+            override_outcome(cluster, state, (change, began, undo_reason), &command.groups, took_ms, alive)
+        })?;
     }
 
     if !command.wait {

@@ -1,7 +1,7 @@
 //! Determines when a command that changes the overrides is complete, and with which result.
 
 use crate::cluster::Cluster;
-use crate::requests::{CommandGoal, Undo};
+use crate::requests::CommandGoal;
 use hearth_api::Reply;
 use hearth_cib::{ClusterState, Failure, MemberState, Override};
 use hearth_scheduler::{LiveView, Plan};
@@ -93,26 +93,47 @@ fn success_message(state: &ClusterState, change: &Override) -> String {
     }
 }
 
+/// Returns those of `groups` that should be running and are not.
+pub(crate) fn groups_down<'a>(state: &'a ClusterState, groups: &[GroupId]) -> Vec<&'a GroupSpec> {
+    let is_down = |group: &&GroupSpec| !state.is_running(group) && !state.overrides.enabled_members(group).is_empty();
+    groups.iter().filter_map(|id| state.model.group(id)).filter(is_down).collect()
+}
+
+/// Returns the plan and its inputs, unless a node is still working on a resource or the plan has further steps.
+pub(crate) fn settled_plan(
+    cluster: &Cluster,
+    state: &ClusterState,
+    alive: impl FnOnce() -> LiveView,
+) -> Option<(LiveView, Plan)> {
+    if state.may_be_active.keys().any(|(id, node)| is_resource_changing(cluster, state, id, node)) {
+        return None;
+    }
+    let alive = alive();
+    let plan = hearth_scheduler::plan(state, &alive);
+    plan.actions.is_empty().then_some((alive, plan))
+}
+
 /// Returns the reply to an override command that has completed or cannot make further progress, and `None` while it is
-/// in progress. `groups` lists the groups that should be running afterwards. Sets the reason in `undo` if one of them cannot start.
+/// in progress. `groups` lists the groups that should be running afterwards. Sets `undo_reason` once the DC has undone a drain.
 pub(super) fn override_outcome(
     cluster: &Cluster,
     state: &ClusterState,
-    (change, began, undo): (&Override, Index, &mut Option<Undo>),
+    (change, began, undo_reason): (&Override, Index, &mut Option<String>),
     groups: &[GroupId],
     took_ms: u64,
     alive: impl FnOnce() -> LiveView,
 ) -> Option<Reply> {
-    if is_superseded(state, change) {
+    let guard = if let Override::Standby(node) = change { state.overrides.drains.get(node) } else { None };
+    *undo_reason = undo_reason.take().or_else(|| guard?.undo_reason.clone());
+    if undo_reason.is_none() && is_superseded(state, change) {
         let reason = format!("`hearth {change}` was undone by a later change before it was complete");
         return Some(Reply::Failed { reason, help: Some("see `hearth timeline`".to_owned()) });
     }
 
-    let is_down = |group: &&GroupSpec| !state.is_running(group) && !state.overrides.enabled_members(group).is_empty();
-    let down = || groups.iter().filter_map(|id| state.model.group(id)).filter(is_down);
-    let unfinished = unfinished_group(state, change);
-    if unfinished.is_none() && down().next().is_none() {
-        if let Some(Undo::Because(reason)) = undo {
+    let down = groups_down(state, groups);
+    let unfinished = unfinished_group(state, change).filter(|_| undo_reason.is_none());
+    if unfinished.is_none() && down.is_empty() {
+        if let Some(reason) = undo_reason {
             let help =
                 "fix that, run `hearth clear`, and repeat the command; --force drains the node anyway".to_owned();
             return Some(Reply::Failed { reason: format!("the drain was undone, because {reason}"), help: Some(help) });
@@ -121,11 +142,7 @@ pub(super) fn override_outcome(
         return Some(Reply::Done { text: success_message(state, change), took_ms, notes: notes.collect() });
     }
 
-    if state.may_be_active.keys().any(|(id, node)| is_resource_changing(cluster, state, id, node)) {
-        return None;
-    }
-    let alive = alive();
-    let plan = Some(hearth_scheduler::plan(state, &alive)).filter(|plan| plan.actions.is_empty())?;
+    let (_, plan) = settled_plan(cluster, state, alive).filter(|_| guard.is_none())?;
     let label = |group: &GroupSpec| cluster.config().group_label(&group.id).to_owned();
     let explain =
         |group: &GroupSpec| format!("{} is not running: {}", label(group), explain_group_state(state, &plan, group));
@@ -133,32 +150,28 @@ pub(super) fn override_outcome(
         Some(group) if !matches!(change, Override::Enable(_)) => {
             (group, format!("{} has not stopped: {}", label(group), explain_group_state(state, &plan, group)))
         }
-        None if matches!(change, Override::Standby(_)) => {
-            if let Some(reason) = describe_harm(cluster, state, &alive, &plan, down()).filter(|_| undo.is_some()) {
-                *undo = Some(Undo::Because(reason));
-                return None;
-            }
-            let notes = down().take(MAX_LISTED_GROUPS).map(explain).collect();
+        None if matches!(change, Override::Standby(_)) && undo_reason.is_none() => {
+            let notes = down.into_iter().take(MAX_LISTED_GROUPS).map(explain).collect();
             return Some(Reply::Done { text: success_message(state, change), took_ms, notes });
         }
-        _ => unfinished.or_else(|| down().next()).map(|group| (group, explain(group)))?,
+        _ => unfinished.or_else(|| down.first().copied()).map(|group| (group, explain(group)))?,
     };
-    let effect = if matches!(undo, Some(Undo::Because(_))) { "was undone" } else { "remains in effect" };
+    let effect = if undo_reason.is_some() { "was undone" } else { "remains in effect" };
     Some(Reply::Failed { reason, help: Some(format!("the command {effect}; see `hearth why {}`", label(group))) })
 }
 
 /// Returns why one of these groups is down, if a fault is the cause or if all nodes are now drained.
 /// A group that the configuration allows on no other node is expected to stop.
-fn describe_harm<'a>(
+pub(crate) fn describe_harm(
     cluster: &Cluster,
     state: &ClusterState,
     alive: &LiveView,
     plan: &Plan,
-    mut down: impl Iterator<Item = &'a GroupSpec>,
+    down: &[&GroupSpec],
 ) -> Option<String> {
     let is_unusable = |node| state.overrides.standby.contains_key(node) || state.model.is_witness(node);
     let are_all_drained = state.node_order.iter().all(is_unusable);
-    down.find_map(|group| {
+    down.iter().find_map(|group| {
         let has_fault = state.node_order.iter().any(|node| hearth_scheduler::has_fault(state, alive, group, node));
         let label = cluster.config().group_label(&group.id);
         let reason = || format!("{label} is not running: {}", explain_group_state(state, plan, group));

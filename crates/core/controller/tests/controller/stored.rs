@@ -33,3 +33,11 @@ fn stored_change_stamps_message_still_decodes() {
         \x6dconfigured_in\x00";
     assert!(Controller::is_valid_peer_message(stamps));
 }
+
+#[test]
+fn the_guard_of_a_drain_and_the_probe_of_a_peer_keep_their_form() {
+    let stored = r#"{"override":{"request":{"origin":"a","incarnation":1,"number":2},"change":{"online":"a"},"by":"hearthd","guard":{"groups":["shop"],"may_undo":true,"undo_reason":"db could not start on b"}}}"#;
+    let entry: hearth_cib::Entry = serde_json::from_str(stored).expect("a known entry");
+    assert_eq!(serde_json::to_string(&entry).expect("JSON"), stored);
+    assert!(matches!(serde_json::from_str(r#""ProbedByPeer""#), Ok(hearth_controller::Input::ProbedByPeer)));
+}

@@ -22,7 +22,7 @@ fn delay_is_reported_until_the_operation_ends() {
 
 /// Harm: a failback kills a recovery; or a start that hangs cannot be ended by a rollback.
 #[test]
-fn delayed_start_is_cancelled_by_its_removal_but_not_by_a_move() {
+fn delayed_start_is_cancelled_by_its_removal_but_not_by_a_decision_of_the_planner() {
     let mut fixture = with_delayed_start();
     fixture.unassign("db");
     assert!(fixture.cancelled_ops.is_empty());
@@ -41,5 +41,20 @@ fn only_the_stop_of_a_failed_service_or_one_on_a_failed_mount_is_urgent() {
         }
         let position = fixture.pending_ops().iter().position(|op| op == "stop db").expect("a stop");
         assert_eq!(fixture.running_ops[position].options.is_urgent, is_urgent, "{failed:?}");
+    }
+}
+
+/// Harm: a hanging stop keeps a service down for an hour after the crash of another member.
+#[test]
+fn a_stop_follows_a_fault_if_another_member_has_failed() {
+    for has_failed in [false, true] {
+        let mut fixture = ExecutorFixture::with_running_groups(&["proxy db"]);
+        if has_failed {
+            fixture.fail_monitor("proxy")
+        } else {
+            fixture.unassign("proxy")
+        }
+        let position = fixture.pending_ops().iter().position(|op| op == "stop db").expect("a stop");
+        assert_eq!(fixture.running_ops[position].options.follows_fault, has_failed);
     }
 }

@@ -17,7 +17,8 @@ fn time_slots(origin: u64, (local, peer): (u64, u64), has_first_slot: bool, is_c
         local_slot_length: Duration::from_secs(local + DEADTIME_SECS),
         peer_slot_length: Duration::from_secs(peer + DEADTIME_SECS),
         has_first_slot,
-        is_connected,
+        skips_slot: !is_connected,
+        borrows_slot: false,
         start_window: Duration::from_secs(START_WINDOW_SECS),
     })
 }
@@ -26,7 +27,7 @@ fn time_slots(origin: u64, (local, peer): (u64, u64), has_first_slot: bool, is_c
 /// every device fails immediately.
 fn attempt_start_times(turns: FenceTimeSlots, from: u64) -> Vec<u64> {
     let mut fence = Fence::new(at_secs(from), "peer".into(), vec![vec![0]], Duration::ZERO);
-    fence.set_time_slots(turns);
+    fence.set_time_slots(|| Some(turns));
     let starts_attempt = |second: &u64| {
         let Some(_) = fence.due_device(at_secs(*second)) else {
             let deadline = fence.next_deadline(at_secs(*second)).expect("a retry is scheduled");
@@ -84,7 +85,7 @@ fn failover_waits_at_most_for_the_peers_time_slot() {
 #[test]
 fn later_levels_and_operator_commands_ignore_time_slots() {
     let mut fence = Fence::new(at_secs(0), "peer".into(), vec![vec![0], vec![1]], Duration::ZERO);
-    fence.set_time_slots(time_slots(0, (40, 40), true, true));
+    fence.set_time_slots(|| Some(time_slots(0, (40, 40), true, true)));
     fence.on_command_issued(at_secs(0), FenceId(1));
     fence.on_command_finished(at_secs(20), FenceId(1), &Err("timeout".into()));
     assert_eq!(fence.due_device(at_secs(20)).map(|due| due.device), Some(1));
@@ -93,4 +94,22 @@ fn later_levels_and_operator_commands_ignore_time_slots() {
     assert_eq!(fence.next_deadline(at_secs(40)), Some(at_secs(88)));
     fence.make_due_now(at_secs(50), vec![vec![0], vec![1]]);
     assert_eq!(fence.due_device(at_secs(50)).map(|due| due.device), Some(0));
+}
+
+#[test]
+fn a_borrowed_slot_comes_before_the_nodes_own() {
+    let slots = |skips_slot| {
+        let (length, start_window) = (Duration::from_secs(24), Duration::from_secs(START_WINDOW_SECS));
+        FenceTimeSlots::new(TimeSlotInputs {
+            origin: at_secs(10),
+            local_slot_length: length,
+            peer_slot_length: length,
+            has_first_slot: false,
+            skips_slot,
+            borrows_slot: true,
+            start_window,
+        })
+    };
+    assert_eq!(attempt_start_times(slots(false), 10)[..5], [10, 11, 13, 34, 82]);
+    assert_eq!(attempt_start_times(slots(true), 10)[0], 82, "a node that skips its own slot borrows none");
 }

@@ -13,7 +13,7 @@ use hearth_wire::{Message, PacketErrorKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const LAST_CHECKED_KIND: usize = 55;
+const LAST_CHECKED_KIND: usize = 56;
 
 /// Returns the index of an input's kind in [`sample_inputs`]. A new kind must be added to both.
 fn kind_index(input: &Input) -> usize {
@@ -73,6 +73,7 @@ fn kind_index(input: &Input) -> usize {
         Input::InstallFinished { .. } => 52,
         Input::ReadinessUnknown => 53,
         Input::ThirdMachinesProbed(_) => 54,
+        Input::ProbedByPeer => 55,
     }
 }
 
@@ -213,7 +214,7 @@ fn device_kinds(text: String, request_number: u64, flag: bool) -> Vec<Input> {
 }
 
 /// The inputs of `hearth apply`, checks and hooks, which follow those of [`device_kinds`].
-fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 15] {
+fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 16] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
         Input::Installed { config: Box::new(config), precedence: hearth_controller::ReloadPrecedence::Over(number) },
@@ -246,6 +247,7 @@ fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input;
         Input::InstallFinished { id: number },
         Input::ReadinessUnknown,
         Input::ThirdMachinesProbed(hearth_controller::ThirdMachineProbe::Unanswered),
+        Input::ProbedByPeer,
     ]
 }
 

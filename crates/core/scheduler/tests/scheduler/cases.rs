@@ -101,6 +101,7 @@ fn every_stored_spelling_of_a_condition_is_recognised() {
         (Condition::Unclean, &["is unclean:"]),
         (Condition::Silent, &["is not responding", "is not sending heartbeats", "sends no heartbeat", "is silent"]),
         (Condition::CannotWrite, &["cannot write its state"]),
+        (Condition::FenceTarget, &["may still be switched off by a fence command"]),
         (Condition::ShuttingDown, &["is shutting down", "is stopping"]),
         (Condition::Maintenance, &["is in maintenance"]),
         (

@@ -58,7 +58,7 @@ fn describe_fencing_differences(config: &Config) -> Vec<(&'static str, String, &
         return Vec::new();
     }
 
-    let turn = |user, target| fencing.head_start((user, target), Duration::ZERO, None) + cluster.timing.deadtime;
+    let turn = |user, target| fencing.turn_length(user, target, Duration::ZERO) + cluster.timing.deadtime;
     let longest_turn = format_duration(turn(first, second).max(turn(second, first)));
     vec![
         (
@@ -67,7 +67,7 @@ fn describe_fencing_differences(config: &Config) -> Vec<(&'static str, String, &
                 "the nodes take turns to fence, so that one survives a split; a failover can begin up to {longest_turn} \
                  later than under Heartbeat"
             ),
-            "Hearth shortens the turn for a device that responds quickly; `pcmk_delay_base` sets it",
+            "`timeout fence` sets the turn; keep it above the time that the device needs to cut the power",
         ),
         (
             "wait-for-all",

@@ -158,13 +158,9 @@ fn describe_takeover(config: &Config) -> Option<String> {
 
 /// Describes the usual failover of a fenced pair, which is far shorter than the upper bound.
 fn describe_quick_fence(cluster: &ClusterConfig) -> Option<String> {
-    let (if_off, if_hung) =
-        hearth_config::quick_fenced_failover_times(cluster).filter(|_| cluster.fencing.is_configured())?;
-    Some(format!(
-        "fenced failover with a quick device: {} if the owner is off, {} if it hangs, plus the time to fence and to start",
-        format_duration(if_off),
-        format_duration(if_hung)
-    ))
+    let is_quick = cluster.nodes.len() == 2 && cluster.fencing.is_configured() && cluster.fencing.disk().is_none();
+    let deadtime = format_duration(cluster.timing.deadtime);
+    is_quick.then(|| format!("usual fenced failover: {deadtime}, plus the time to fence and to start"))
 }
 
 /// Describes how the watchdog resets an owner that has lost its lease and does not stop its resources.

@@ -43,6 +43,7 @@ pub(crate) fn input(input: &Input) -> String {
         Input::AddressProbeSent { resource } => format!("the network was probed for {resource}"),
         Input::AddressProbeAnswered { resource, hardware, .. } => format!("{hardware} answered for {resource}"),
         Input::AddressProbeFailed { resource, error } => format!("cannot probe the network for {resource}: {error}"),
+        Input::ProbedByPeer => "a probe of the peer arrived".to_owned(),
         Input::PeerAnswered { node, .. } => format!("an address of {node} answered"),
         Input::Planned { number } => format!("placement {number} is complete"),
         Input::HeartbeatRepeated { original, number, .. } => {
@@ -154,6 +155,7 @@ fn describe_output(output: &Output) -> Option<String> {
         Output::Send { message: Message::Heartbeat(_), .. } => "heartbeat".to_owned(),
         Output::Send { message: Message::Segment(segment), .. } => format!("segment to {}", segment.to),
         Output::StartOp(request) => format!("{:?} {}", request.action, request.resource.id).to_lowercase(),
+        Output::CancelFence(id) => format!("cancel fence command {}", id.0),
         Output::CancelOp(id) => format!("cancel operation {}", id.0),
         Output::Fence { device, node, task, .. } => format!("fence device {}: {task} {node}", device.name),
         Output::Alert { alert, program, recipient, .. } => {

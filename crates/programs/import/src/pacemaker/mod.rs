@@ -198,8 +198,8 @@ fn takeover_settings(
         result.add_finding(ImportVerdict::Changed("wait-for-all"), text);
     }
     if is_pair && is_fenced {
-        let text = "the nodes take turns to fence, so that one survives a split. If the owner hangs but is not off, the failover \
-                    waits for one turn and one `deadtime`; see hearth-fencing(7)";
+        let text = "the nodes take turns to fence, so that one survives a split. If a node hangs and its host is silent, its fence may \
+                    wait for one turn; see hearth-fencing(7)";
         result.add_finding(ImportVerdict::Safer("fence-turn"), text);
     }
     if cib.is_fencing_enabled() && !is_fenced {

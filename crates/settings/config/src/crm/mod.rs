@@ -411,7 +411,8 @@ impl DeviceReader<'_> {
             }
             ("stonith-action", OptionSupport::Obeyed { .. }) => self.keep_fenced_nodes_off(token),
             ("priority-fencing-delay", OptionSupport::Obeyed { .. }) => {
-                self.file.cluster.fencing.turn = duration::longest_delay(value)
+                self.file.cluster.fencing.prefers_owner =
+                    duration::parse(value).is_some_and(|(delay, _)| !delay.is_zero())
             }
             ("stonith-timeout", _) => self.read_fence_timeout(token, &value.to_ascii_lowercase()),
             _ => self.report_if_no_resources(OptionContext::Property, token),

@@ -259,16 +259,7 @@ fn apply_pcmk_option(
 
     let key = |action: &str| action.to_owned();
     let (problem, help) = match (name, name.rsplit_once('_')) {
-        ("host_check", _) => return Some(()),
-        ("delay_base" | "delay_max", _) => {
-            let delay = duration::longest_delay(value);
-            if delay.is_none() && !value.trim_end_matches('s').ends_with('0') {
-                let title = format!("`{option}` has no effect, because it is not a duration");
-                report.push(note("no-effect", span, title).help("write 10s"));
-            }
-            settings.delay = settings.delay.max(delay);
-            return Some(());
-        }
+        ("host_check" | "delay_base" | "delay_max", _) => return Some(()),
         ("host_argument", _) if !value.is_empty() => {
             settings.host_argument = Some(value.to_owned());
             return Some(());

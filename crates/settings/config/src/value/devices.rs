@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// Timeouts of a fence device by action: `off`, `reboot`, `on`, `status` or `monitor`.
 pub type ActionTimeouts = BTreeMap<String, Duration>;
 
-/// The time within which a device is assumed to cut the power if nothing else is known about it.
+/// The limit for a command to a shared disk, and for any command with `max_outage`.
 const DEFAULT_FENCE_TIME: Duration = Duration::from_secs(20);
 const FENCING_TASKS: [FenceTask; 2] = [FenceTask::Off, FenceTask::Reboot];
 
@@ -22,12 +22,13 @@ pub struct Fencing {
     /// The limit for one command to one device (`timeout fence` or `stonith-timeout`, 20 s by default), unless `agent_timeout`
     /// allows more.
     pub timeout: Duration,
-    /// The turn of each device if the files set one: their longest fencing delay, or else `timeout fence`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub turn: Option<Duration>,
-    /// True if the nodes of a pair derive the turn from the responses of the devices. Recordings of earlier releases lack this field.
+    /// The time after the beginning of its turn in which a node of a pair may repeat a failed attempt. It is zero with `timeout
+    /// fence` or `max_outage`, which bound the turn.
+    #[serde(default, skip_serializing_if = "Duration::is_zero")]
+    pub retry_window: Duration,
+    /// True if the node with more resources must have the first turn in every split (`priority-fencing-delay`).
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    pub measures_turn: bool,
+    pub prefers_owner: bool,
     /// The limit for a fence program if the files set no timeout (60 s). It is `None` if they set or imply one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent_timeout: Option<Duration>,
@@ -54,8 +55,8 @@ impl Default for Fencing {
         Fencing {
             devices: Vec::new(),
             timeout: DEFAULT_FENCE_TIME,
-            turn: None,
-            measures_turn: false,
+            retry_window: Duration::ZERO,
+            prefers_owner: false,
             agent_timeout: None,
             recommended_timeouts: BTreeMap::new(),
             topology: BTreeMap::new(),
@@ -71,16 +72,16 @@ impl Fencing {
         let Fencing {
             devices,
             timeout,
-            turn,
-            measures_turn: _,
+            retry_window: _,
+            prefers_owner: _,
             agent_timeout,
             recommended_timeouts: _,
             topology,
             starts_alone: _,
             covers_only_peer: _,
         } = self;
-        (devices, timeout, turn, agent_timeout, topology)
-            == (&other.devices, &other.timeout, &other.turn, &other.agent_timeout, &other.topology)
+        (devices, timeout, agent_timeout, topology)
+            == (&other.devices, &other.timeout, &other.agent_timeout, &other.topology)
     }
 
     /// Returns true if any device is configured. No weaker permit is used then (R-PAIR-1).
@@ -91,11 +92,6 @@ impl Fencing {
     /// Returns true if a device only simulates fencing, so that a confirmed fence may prove nothing.
     pub fn is_simulated(&self) -> bool {
         self.devices.iter().any(FenceDevice::is_null)
-    }
-
-    /// Returns true if `recommended_timeouts` can affect a timeout or a turn.
-    pub fn uses_recommendations(&self) -> bool {
-        self.agent_timeout.is_some() || (self.turn.is_none() && self.timeout > DEFAULT_FENCE_TIME)
     }
 
     /// Returns the shared disk that is used for poison pills (`stonith disk`), if any.
@@ -142,48 +138,26 @@ impl Fencing {
     /// Returns the worst-case time for `user` to fence `target`, trying every device in sequence. `pill_time` is how
     /// long a poison pill may take to prove that the target is down.
     pub fn worst_case_time(&self, user: &NodeName, target: &NodeName, pill_time: Duration) -> Duration {
-        self.total_time((user, target), pill_time, |_| Duration::MAX)
+        let device_time = |position: usize| {
+            let device = self.devices.get(position)?;
+            let time = FENCING_TASKS.into_iter().map(|task| self.timeout_for(device, task)).max()?;
+            Some(if device.kind == FenceKind::Disk { time.max(pill_time) } else { time })
+        };
+        let times = self.levels(user, target).into_iter().flatten().filter_map(device_time);
+        times.fold(Duration::ZERO, Duration::saturating_add)
     }
 
-    /// Returns the length of the fencing time slot in which `user` may fence first while `target` holds back (R-PAIR-2).
-    ///
-    /// A device usually cuts the power long before its timeout. `measured` is the time that the nodes have derived from the responses
-    /// of the devices. It can only shorten the slot, so the result without it is an upper bound.
-    pub fn head_start(
-        &self,
-        (user, target): (&NodeName, &NodeName),
-        pill_time: Duration,
-        measured: Option<Duration>,
-    ) -> Duration {
-        self.total_time((user, target), pill_time, |device| {
-            let recommended = FENCING_TASKS.into_iter().filter_map(|task| self.recommended_timeout(device, task)).max();
-            let measured = measured.filter(|time| *time < DEFAULT_FENCE_TIME && device.kind != FenceKind::Disk);
-            let known = self.turn.or(recommended.filter(|time| *time > DEFAULT_FENCE_TIME)).or(measured);
-            known.unwrap_or(DEFAULT_FENCE_TIME)
-        })
+    /// Returns the length of the turn in which `user` may fence while `target` holds back, without the margin of one `deadtime`.
+    /// An attempt that begins at the end of the retry window still ends within the turn (R-PAIR-2).
+    pub fn turn_length(&self, user: &NodeName, target: &NodeName, pill_time: Duration) -> Duration {
+        let attempt = self.worst_case_time(user, target, pill_time);
+        if attempt.is_zero() { attempt } else { attempt.saturating_add(self.retry_window) }
     }
 
     /// Returns true if the devices that `user` tries first can all report whether `target` is off.
     pub(crate) fn can_query_power(&self, user: &NodeName, target: &NodeName) -> bool {
         let reports_power = |position: &usize| self.devices.get(*position).is_some_and(FenceDevice::can_report_power);
         self.levels(user, target).first().is_some_and(|level| level.iter().all(reports_power))
-    }
-
-    /// Adds up the times that `expected` returns for the devices, each limited to the device's timeout.
-    fn total_time(
-        &self,
-        (user, target): (&NodeName, &NodeName),
-        pill_time: Duration,
-        expected: impl Fn(&FenceDevice) -> Duration,
-    ) -> Duration {
-        let device_time = |position: usize| {
-            let device = self.devices.get(position)?;
-            let time =
-                FENCING_TASKS.into_iter().map(|task| self.timeout_for(device, task)).max()?.min(expected(device));
-            Some(if device.kind == FenceKind::Disk { time.max(pill_time) } else { time })
-        };
-        let times = self.levels(user, target).into_iter().flatten().filter_map(device_time);
-        times.fold(Duration::ZERO, Duration::saturating_add)
     }
 }
 
@@ -266,9 +240,6 @@ pub struct FenceSettings {
     pub timeouts: ActionTimeouts,
     /// The number of attempts for each action within its timeout (`pcmk_reboot_retries`). The default is one.
     pub tries: BTreeMap<String, u32>,
-    /// The longer of `pcmk_delay_base` and `pcmk_delay_max`, unless it is zero.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub delay: Option<Duration>,
     /// The targets that no host list names. The device must confirm that it controls one before it fences it.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unlisted: BTreeSet<NodeName>,

@@ -101,11 +101,10 @@ fn crm_syntax_sets_failure_options() {
     assert_eq!(on_fail("systemd:nginx"), Some(OnFail::Stop));
 }
 
-/// Harm: a slow fence device is killed repeatedly, or a default overrides a configured timeout or slows down every
-/// failover.
+/// Harm: a slow fence device is killed repeatedly, a default overrides a configured timeout, or a command outlives its turn.
 #[test]
 fn fence_device_gets_the_configured_timeout_or_a_sufficient_default() {
-    // Returns, in seconds: the timeout of a command, the peer's head start, and the total that `hearth check` reports.
+    // Returns, in seconds: the timeout of a command, the turn, and the total that `hearth check` reports.
     let times = |options: &str, crm: Option<&str>, advised: Option<u64>| {
         let parsed = parse_files(&format!("stonith_host * fence_bmc pcmk_host_list=alpha,beta {options}\n"), crm);
         let mut cluster = parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics)).cluster;
@@ -113,37 +112,34 @@ fn fence_device_gets_the_configured_timeout_or_a_sufficient_default() {
         cluster.fencing.recommended_timeouts.extend(advised.map(|timeouts| ("fence_bmc".to_owned(), timeouts)));
         let fencing = &cluster.fencing;
         let limit = fencing.timeout_for(&fencing.devices[0], hearth_types::FenceTask::Reboot);
-        let head_start = fencing.head_start((&"alpha".into(), &"beta".into()), Duration::ZERO, None);
-        [limit, head_start, hearth_config::fencing_delay(&cluster).0].map(|time| time.as_secs())
+        let turn = fencing.turn_length(&"alpha".into(), &"beta".into(), Duration::ZERO);
+        [limit, turn, hearth_config::fencing_delay(&cluster).0].map(|time| time.as_secs())
     };
 
-    assert_eq!(times("", None, None), [60, 20, 80]);
-    assert_eq!(times("", None, Some(5)), [60, 20, 80]);
-    assert_eq!(times("", None, Some(45)), [60, 45, 105]);
-    assert_eq!(times("", None, Some(160)), [160, 160, 320]);
-    assert_eq!(times("pcmk_reboot_timeout=9", None, Some(160)), [9, 9, 18]);
+    assert_eq!(times("", None, None), [60, 80, 140]);
+    assert_eq!(times("", None, Some(45)), [60, 80, 140]);
+    assert_eq!(times("", None, Some(160)), [160, 180, 340]);
+    assert_eq!(times("pcmk_reboot_timeout=9", None, Some(160)), [9, 29, 38]);
     assert_eq!(times("\ntimeout fence 20", None, Some(160)), [20, 20, 40]);
-    assert_eq!(times("", Some("property stonith-timeout=7s\n"), Some(160)), [7, 7, 14]);
-    assert_eq!(times("pcmk_reboot_timeout=480", Some("property stonith-timeout=300s\n"), None), [480, 20, 500]);
-    assert_eq!(times("", Some("property stonith-timeout=900s\n"), Some(160)), [900, 160, 1060]);
-    assert_eq!(times("\ntimeout fence 45", None, None), [45, 45, 90]);
-    assert_eq!(times("pcmk_delay_base=alpha:0;beta:8s pcmk_delay_max=5", None, Some(160)), [160, 8, 168]);
-    assert_eq!(times("pcmk_delay_max=5", Some("property priority-fencing-delay=30\n"), None), [60, 30, 90]);
+    assert_eq!(times("", Some("property stonith-timeout=7s\n"), Some(160)), [7, 27, 34]);
+    assert_eq!(times("pcmk_reboot_timeout=480", Some("property stonith-timeout=300s\n"), None), [480, 500, 980]);
+    assert_eq!(times("pcmk_delay_base=alpha:0;beta:8s pcmk_delay_max=5", None, None), [60, 80, 140]);
+    assert_eq!(times("", Some("property priority-fencing-delay=30\n"), None), [60, 80, 140]);
     assert_eq!(times("\nmax_outage 50s", None, Some(160)), [20, 20, 40]);
 }
 
 #[test]
-fn the_usual_failover_time_of_a_fenced_pair_follows_its_turn() {
-    let times = |options: &str| {
-        let parsed =
-            parse_files(&format!("deadtime 2\nstonith_host * fence_bmc pcmk_host_list=alpha,beta {options}\n"), None);
-        let cluster = parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics)).cluster;
-        let (if_off, if_hung) = hearth_config::quick_fenced_failover_times(&cluster).unwrap();
-        [if_off.as_secs(), if_hung.as_secs()]
+fn priority_fencing_delay_keeps_the_first_turn_for_the_owner() {
+    let prefers_owner = |delay: &str| {
+        let crm = format!("property priority-fencing-delay={delay}\n");
+        parse_files("stonith_host * fence_bmc pcmk_host_list=alpha,beta\n", Some(&crm))
+            .config
+            .unwrap()
+            .cluster
+            .fencing
+            .prefers_owner
     };
-    assert_eq!(times(""), [2, 8]);
-    assert_eq!(times("pcmk_delay_base=10"), [2, 14]);
-    assert_eq!(times("\ntimeout fence 45"), [2, 49]);
+    assert_eq!(["0", "15", "15s"].map(prefers_owner), [false, true, true]);
 }
 
 #[test]

@@ -16,7 +16,6 @@ const TIMERS_NOTE: &str = "`deadtime` and `initdead` in ha.cf set the cluster's 
 const NO_THROTTLE_NOTE: &str = "Hearth does not throttle actions by this limit";
 const ACTION_LIMIT_NAMES: OptionNames = &["batch-limit", "migration-limit", "node-action-limit"];
 const HEALTH_STRATEGY: OptionNames = &["node-health-strategy"];
-const FENCING_DELAY_EFFECT: &str = "the longest delay is the turn in which one node of a pair fences first";
 
 pub(super) static PROPERTY_ROWS: &[OptionRow] = &[
     obeyed_row(Property, &["maintenance-mode"], Boolean, "sets `maintenance` for all resources, and suspends fencing")
@@ -118,7 +117,12 @@ pub(super) static PROPERTY_ROWS: &[OptionRow] = &[
     ),
     harmless_row(Property, &["concurrent-fencing"], Boolean, "Hearth schedules fencing by itself"),
     harmless_row(Property, &["priority-fencing-delay"], Zero, DEFAULT_NOTE),
-    obeyed_row(Property, &["priority-fencing-delay"], Any, FENCING_DELAY_EFFECT),
+    obeyed_row(
+        Property,
+        &["priority-fencing-delay"],
+        Any,
+        "the node of a pair that runs more resources always has the first turn to fence",
+    ),
     harmless_row(Property, &["fence-remote-without-quorum"], Boolean, "Hearth has no remote nodes"),
     harmless_row(Property, &["start-failure-is-fatal"], Is(true), DEFAULT_NOTE),
     ignored_row(
@@ -314,7 +318,12 @@ pub(super) static FENCE_DEVICE_ROWS: &[OptionRow] = &[
         Keywords(&["dynamic-list", "status", "none"]),
         "also every other node that the device confirms",
     ),
-    obeyed_row(Fence, &["pcmk_delay_base", "pcmk_delay_max"], Any, FENCING_DELAY_EFFECT),
+    harmless_row(
+        Fence,
+        &["pcmk_delay_base", "pcmk_delay_max"],
+        Any,
+        "the nodes of a pair take turns to fence, so they need no delay",
+    ),
     harmless_row(Fence, &["pcmk_action_limit"], Any, NO_THROTTLE_NOTE),
     obeyed_row(Fence, &["pcmk_reboot_action"], Any, "`off` leaves a fenced node off; `reboot` is the default"),
     harmless_row(Fence, &["pcmk_off_action"], Keywords(&["off"]), DEFAULT_NOTE),

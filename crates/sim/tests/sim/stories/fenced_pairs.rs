@@ -17,7 +17,7 @@ fn start_fenced_pair(seed: u64, rng: &mut Rng) -> Simulator {
     layout.supplies = if strips { PowerSupplies::BothRequired } else { PowerSupplies::One };
     (layout.stonith, layout.drift, layout.fence_timeout) = (!strips, true, ms(6000));
     layout.watchdog = rng.chance(300).then_some(ms(3000));
-    (layout.derives_fence_turn, layout.fence_agents) = (seed % 3 == 1, seed % 2 == 1);
+    (layout.has_retry_window, layout.fence_agents) = (seed % 3 == 1, seed % 2 == 1);
     layout.variants = vec![vec![group(&["a"], vec![filesystem("/srv")]), group(&["b"], vec![filesystem("/var")])]];
     Simulator::with_healthy_cluster(layout, seed, None)
 }
@@ -27,10 +27,8 @@ fn set_agent_fault(node: usize, directory: &str, fault: Option<AgentFault>) -> A
 }
 
 /// Draws a random fault, repair or operator command.
-fn draw_fault(rng: &mut Rng, layout: &Layout) -> Vec<Act> {
-    // A switch that passes its checks at once, but needs 5 s to cut the power, needs a configured turn.
-    let slow = if layout.derives_fence_turn { SwitchMode::Hangs } else { SwitchMode::Slow };
-    let modes = [SwitchMode::Works, slow, SwitchMode::RespondsLate, SwitchMode::Fails];
+fn draw_fault(rng: &mut Rng) -> Vec<Act> {
+    let modes = [SwitchMode::Works, SwitchMode::Slow, SwitchMode::Busy, SwitchMode::RespondsLate, SwitchMode::Fails];
     let node = rng.index(2);
     let other = 1 - node;
     let mode = modes[rng.index(modes.len())];
@@ -82,7 +80,7 @@ fn failure_report(seed: u64) -> Option<String> {
     let mut rng = Rng::new(seed, "pairs");
     let (mut world, mut history) = (start_fenced_pair(seed, &mut rng), Vec::new());
     for _ in 0..14 {
-        let acts = draw_fault(&mut rng, &world.site.layout);
+        let acts = draw_fault(&mut rng);
         acts.iter().for_each(|act| world.act(act));
         history.push(format!("{} {acts:?}", world.site.now));
         world.run(rng.duration(ms(50), ms(6000)));

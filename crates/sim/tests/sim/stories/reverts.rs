@@ -335,3 +335,14 @@ fn a_slow_restart_with_new_parameters_is_awaited_on_every_node() {
         assert!(was_reverted(&world.site), "{}", timeline::format_events(&world.site, Timestamp::ZERO, false));
     }
 }
+
+/// Harm: a start that keeps its processor busy for ever leaves the group down, and the change is kept.
+#[test]
+fn a_change_whose_start_never_ends_is_reverted() {
+    let mut world = cluster_after_change(0, ChangeCommand::Apply, BROKEN_CRM);
+    (0..NODE_COUNT)
+        .for_each(|node| world.act(&Act::Agent { node, resource: "wbe".into(), fault: Some(AgentFault::NeverStarts) }));
+    world.run(ms(3_610_000));
+    assert_served(&world, "after an hour");
+    assert!(was_reverted(&world.site));
+}

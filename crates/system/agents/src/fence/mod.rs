@@ -1,7 +1,7 @@
 //! Runs fence devices: programs from fence-agents (options on standard input) and plugins from cluster-glue (options in
 //! the environment).
 //!
-//! Fencing counts as successful only if the device confirms it explicitly: the program exits with 0 and prints no
+//! Fencing counts as successful only if the device confirms it explicitly: the program exits with 0, a script prints no
 //! error, and a power switch does not report that the node is still on. A device that revokes access instead of cutting
 //! power must have granted that access before.
 //!
@@ -235,6 +235,7 @@ impl FenceCommand<'_> {
             // on.
             FenceTask::Status
                 if !self.has_status_action()
+                    || self.device.history.status_unreliable.load(Ordering::Relaxed)
                     || self
                         .device
                         .metadata
@@ -297,7 +298,7 @@ impl FenceCommand<'_> {
         if self.supports_action("status") {
             self.verify_off(&finished).await
         } else {
-            confirm_by_output("off", &finished)
+            self.confirm_by_output("off", &finished)
         }
     }
 
@@ -311,7 +312,7 @@ impl FenceCommand<'_> {
                  another machine"
             );
         }
-        confirm_by_output("off", finished)
+        self.confirm_by_output("off", finished)
     }
 
     /// Powers the node off and on again. A node that stays off still counts as fenced.
@@ -320,7 +321,7 @@ impl FenceCommand<'_> {
             return Ok(timeouts::LEFT_OFF_MESSAGE.into());
         };
 
-        let confirmation = confirm_by_output("reboot", &finished?);
+        let confirmation = self.confirm_by_output("reboot", &finished?);
         let Err(reason) = confirmation else { return confirmation };
 
         if self.has_status_action() && self.reports_off().await {
@@ -337,7 +338,7 @@ impl FenceCommand<'_> {
             match self.invoke_action("status").await?.termination {
                 Termination::Exited(EXIT_POWER_OFF) => return Ok("the device reports that the node is off".to_owned()),
                 Termination::Exited(0) => is_on = true,
-                _ if !is_on => return confirm_by_output("off", finished),
+                _ if !is_on => return self.confirm_by_output("off", finished),
                 _ => {}
             }
             if Instant::now() + RETRY_DELAY >= deadline {
@@ -433,7 +434,17 @@ impl FenceCommand<'_> {
 
     /// Runs an action, and fails unless the device confirms it.
     async fn run_action(&self, action: &str) -> Result<String> {
-        confirm_by_output(action, &self.call_with_retries(action).await?)
+        self.confirm_by_output(action, &self.call_with_retries(action).await?)
+    }
+
+    /// Accepts exit code 0 as a confirmation, unless the output of a script reports an error. Scripts often fail to propagate an
+    /// exit code. The fence-agents library verifies the power status itself, and also logs errors that it has overcome.
+    fn confirm_by_output(&self, action: &str, finished: &ProcessResult) -> Result<String> {
+        let is_verified = self.device.metadata.as_ref().is_some_and(|metadata| metadata.verifies_power_off());
+        match first_error(&finished.output).filter(|_| !is_verified) {
+            Some(reason) => bail!("{action} exited with 0, but reported: {reason}"),
+            None => Ok(format!("{action} is confirmed")),
+        }
     }
 
     /// Runs an action until it exits with 0, at most as often as configured.
@@ -547,21 +558,11 @@ impl FenceCommand<'_> {
     }
 }
 
-/// Accepts exit code 0 as a confirmation unless the output reports an error. Scripts often fail to propagate an exit
-/// code.
-fn confirm_by_output(action: &str, finished: &ProcessResult) -> Result<String> {
-    match first_error(&finished.output) {
-        Some(reason) => bail!("{action} exited with 0, but reported: {reason}"),
-        None => Ok(format!("{action} is confirmed")),
-    }
-}
-
 fn fence_environment() -> Vec<(OsString, OsString)> {
     let path = format!("/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:{}", glue::HELPER_DIR);
     vec![("PATH".into(), path.into()), ("LC_ALL".into(), "C".into())]
 }
 
 async fn run_fence_program(invocation: Invocation) -> Result<ProcessResult> {
-    // A fence command is never cancelled, because the device may already have carried it out.
     Ok(process::run(&invocation, Cancel::never()).await?)
 }

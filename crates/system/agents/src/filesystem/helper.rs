@@ -8,7 +8,7 @@ use crate::cancel::Cancel;
 use crate::process::{self, Call, GroupLeader, Invocation, ProcessResult, SpawnError, Termination, procfs};
 use hearth_types::{OpAction, OpOutcome};
 use nix::unistd::Pid;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -21,11 +21,11 @@ const PENDING_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_HELPER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The mount points with a mount call that has not returned. An abandoned start may still succeed, so the state of such
-/// a mount point is unknown until the call returns.
-static PENDING_MOUNTS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+/// a mount point is unknown until the call returns. The value is the thread that makes the system call.
+static PENDING_MOUNTS: Mutex<BTreeMap<PathBuf, Option<Pid>>> = Mutex::new(BTreeMap::new());
 
 fn is_pending(directory: &Path) -> bool {
-    PENDING_MOUNTS.lock().unwrap_or_else(PoisonError::into_inner).contains(directory)
+    PENDING_MOUNTS.lock().unwrap_or_else(PoisonError::into_inner).contains_key(directory)
 }
 
 /// Waits up to [`PENDING_TIMEOUT`] for a mount call on this mount point to return. Returns true if the call is hanging.
@@ -45,8 +45,16 @@ pub(super) struct PendingMount(PathBuf);
 
 impl PendingMount {
     pub fn new(directory: &Path) -> PendingMount {
-        PENDING_MOUNTS.lock().unwrap_or_else(PoisonError::into_inner).insert(directory.to_path_buf());
+        PENDING_MOUNTS.lock().unwrap_or_else(PoisonError::into_inner).insert(directory.to_path_buf(), None);
         PendingMount(directory.to_path_buf())
+    }
+
+    /// Records that the calling thread makes the system call.
+    pub fn enter_thread(&self) {
+        PENDING_MOUNTS
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(self.0.clone(), Some(nix::unistd::gettid()));
     }
 }
 
@@ -76,6 +84,16 @@ impl Drop for HelperGuard {
             drop(pending);
         });
     }
+}
+
+/// Returns the directories in /proc of the thread or the helper's processes that are working on a mount.
+pub(crate) async fn working_tasks(mount: &Mount) -> Option<Vec<String>> {
+    let thread = PENDING_MOUNTS.lock().unwrap_or_else(PoisonError::into_inner).get(&mount.directory).copied().flatten();
+    let Some(call) = records::call_path(mount).and_then(|path| Call::find_running(&path)) else {
+        return Some(Vec::from_iter(thread.map(|thread| format!("/proc/self/task/{thread}"))));
+    };
+    let processes = procfs::scan_in_background(move || procfs::descendants(call.leader.pid)).await;
+    Some(process::progress::task_paths(processes.ok()?))
 }
 
 /// Runs the helper program `name` for a mount.

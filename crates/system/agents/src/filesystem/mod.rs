@@ -20,6 +20,7 @@ mod source;
 mod table;
 mod umount;
 
+pub(crate) use helper::working_tasks;
 pub(crate) use readiness::test_mount;
 pub use records::set_run_dir;
 pub use source::parse_tag;

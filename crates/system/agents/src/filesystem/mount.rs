@@ -176,7 +176,7 @@ async fn mount_by_syscall(mount: &Mount, name: String, deadline: Instant) -> Res
     let config = mount.clone();
     let pending = PendingMount::new(&mount.directory);
     let result = run_blocking(move || {
-        let _pending = pending;
+        pending.enter_thread();
         let (flags, data) = split_options(&config.options);
         let data = (!data.is_empty()).then_some(data.as_str());
         let mut retries = 0..BUSY_RETRIES;

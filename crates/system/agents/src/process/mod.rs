@@ -10,6 +10,7 @@ mod launcher;
 mod leader;
 pub mod procfs;
 mod program;
+pub(crate) mod progress;
 mod reaper;
 pub(crate) mod reason;
 mod tracker;

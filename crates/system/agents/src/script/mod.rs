@@ -322,6 +322,23 @@ impl ScriptOperation<'_> {
         }
     }
 
+    /// Runs the part of a start or stop that may outlast the timeout. Returns a message instead if it hangs.
+    async fn unless_hung<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
+        let tasks = || async {
+            // An OCF agent is killed at its timeout, which its metadata may have raised.
+            if self.script.convention == CallingConvention::Ocf {
+                return None;
+            }
+            let mut tasks = process::progress::task_paths(self.processes.live_processes().await.unwrap_or_default());
+            if let Some(service) = &self.service {
+                tasks.extend(service.unlimited_tasks().await?);
+            }
+            Some(tasks)
+        };
+        let result = self.scripts.unless_hung(self.request, tasks, Box::pin(work)).await;
+        result.map_err(|message| format!("{} {message}", self.script.path.display()))
+    }
+
     /// Sends a notification. Only OCF agents support this action.
     async fn notify(&self, cancel: &Cancel) -> OpOutcome {
         if self.script.convention != CallingConvention::Ocf {

@@ -93,6 +93,18 @@ impl SystemdService {
         Ok(UnitSnapshot { unit, parts })
     }
 
+    /// Returns the directories in /proc of the processes of the unit and its parts. Returns `None` while systemd will end the
+    /// wait itself: a unit is changing within a finite timeout, or its job is waiting for other units.
+    pub(super) async fn unlimited_tasks(&self) -> Option<Vec<String>> {
+        let snapshot = self.snapshot().await.ok()?;
+        let mut changing = snapshot.all().filter_map(UnitState::is_change_unlimited).peekable();
+        let is_unlimited = match changing.peek() {
+            Some(_) => changing.all(|is_unlimited| is_unlimited),
+            None => !snapshot.all().any(|unit| unit.has_job),
+        };
+        is_unlimited.then(|| crate::process::progress::task_paths(unit_processes(snapshot.all()).unwrap_or_default()))
+    }
+
     /// Returns the state for a monitor, after waiting for a restart that an operator or a package has requested.
     ///
     /// Returns `None` if the restart is still in progress after half of the monitor's timeout. A restart has not failed

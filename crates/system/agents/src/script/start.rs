@@ -3,7 +3,7 @@
 use super::file::CallingConvention;
 use super::record::{ServiceRecord, StatusQuality};
 use super::status::{StatusResponse, StatusVerdict};
-use super::{ActionSupport, ScriptOperation};
+use super::{ActionSupport, SIGTERM_GRACE, ScriptOperation};
 use crate::cancel::Cancel;
 use crate::process::{ProcessResult, Termination};
 use hearth_types::OpOutcome;
@@ -65,9 +65,13 @@ pub(super) async fn run(
     }
 
     let started_at = SystemTime::now();
-    let finished = match operation.invoke("start", time_left(), cancel).await {
-        Ok(finished) => finished,
-        Err(outcome) => return Ok(outcome),
+    let finished = match operation.unless_hung(operation.invoke("start", time_left(), cancel)).await {
+        Ok(Ok(finished)) => finished,
+        Ok(Err(outcome)) => return Ok(outcome),
+        Err(message) => {
+            operation.processes.terminate(&[], SIGTERM_GRACE).await;
+            return Ok(OpOutcome::TimedOut { message });
+        }
     };
     operation.service.iter().for_each(|service| service.control.restart_timeout());
     match finished.termination {

@@ -9,7 +9,7 @@ use std::io;
 use std::time::Duration;
 
 /// The systemd properties from which a [`UnitState`] is built.
-pub(super) const UNIT_PROPERTIES: [&str; 21] = [
+pub(super) const UNIT_PROPERTIES: [&str; 23] = [
     "Id",
     "LoadState",
     "ActiveState",
@@ -31,6 +31,8 @@ pub(super) const UNIT_PROPERTIES: [&str; 21] = [
     "BoundBy",
     "RequiredBy",
     "PropagatesStopTo",
+    "TimeoutStartUSec",
+    "TimeoutStopUSec",
 ];
 
 /// The state of one systemd unit.
@@ -65,6 +67,8 @@ pub(super) struct UnitState {
     pub stopped_with: Vec<String>,
     started_with: Vec<String>,
     consists_of: Vec<String>,
+    /// Whether `TimeoutStartSec=` and `TimeoutStopSec=` are `infinity`.
+    is_unlimited: (bool, bool),
 }
 
 impl UnitState {
@@ -92,6 +96,8 @@ impl UnitState {
                 "ExecMainStatus" => unit.main_exit.1 = first,
                 "StateChangeTimestampMonotonic" => unit.changed_at = Duration::from_micros(number),
                 "ActiveEnterTimestampMonotonic" => unit.has_been_active = number != 0,
+                "TimeoutStartUSec" => unit.is_unlimited.0 = number == u64::MAX || first == "infinity",
+                "TimeoutStopUSec" => unit.is_unlimited.1 = number == u64::MAX || first == "infinity",
                 "TriggeredBy" => unit.triggers = values,
                 "After" => unit.after = values,
                 "Wants" | "Requires" | "BindsTo" => unit.started_with.extend(values),
@@ -118,6 +124,15 @@ impl UnitState {
         };
         let lines = text.lines().filter_map(|line| line.split_once('='));
         UnitState::from_properties(lines.map(|(name, value)| (name, value.split_whitespace().map(unquote).collect())))
+    }
+
+    /// Returns whether the start or stop in progress has no timeout, or `None` if none is in progress.
+    pub(super) fn is_change_unlimited(&self) -> Option<bool> {
+        match self.state.as_str() {
+            "activating" => Some(self.is_unlimited.0),
+            "deactivating" => Some(self.is_unlimited.1),
+            _ => None,
+        }
     }
 
     /// Returns the unit's parts: the units that it starts and that declare `PartOf=` it. For example,

@@ -97,11 +97,13 @@ async fn stop_with_escalation(
     cancel: &Cancel,
     remark: &mut Option<String>,
 ) -> io::Result<OpOutcome> {
-    let (mut stages, has_failed, grace) = match stop_with_retries(operation, units, cancel).await? {
-        StopActionResult::Done(outcome) => return Ok(outcome),
-        StopActionResult::Failed(stage, grace) => (vec![stage], true, grace),
-        StopActionResult::Incomplete(stage) => (vec![stage], false, SIGTERM_GRACE),
-    };
+    let result = operation.unless_hung(stop_with_retries(operation, units, cancel)).await;
+    let (mut stages, has_failed, grace) =
+        match result.unwrap_or_else(|why| Ok(StopActionResult::Failed(why, SIGTERM_GRACE)))? {
+            StopActionResult::Done(outcome) => return Ok(outcome),
+            StopActionResult::Failed(stage, grace) => (vec![stage], true, grace),
+            StopActionResult::Incomplete(stage) => (vec![stage], false, SIGTERM_GRACE),
+        };
 
     let resource = &operation.request.resource;
     let is_forced = has_failed && !resource.is_stateless() && !Leftovers::find_all(operation, units).await?.is_empty();

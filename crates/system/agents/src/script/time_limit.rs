@@ -1,14 +1,16 @@
 //! The time that a start or stop may really take (R-TAKE-8).
 //!
 //! A configured timeout is obeyed. A default timeout is only a guess, and killing a database in the middle of its recovery
-//! or its last checkpoint does more harm than waiting.
+//! or its last checkpoint does more harm than waiting. Such an operation therefore continues while it makes progress.
 
 use super::Scripts;
+use crate::operation::format_duration;
+use crate::process::progress::wait_until_hung;
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceId};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The limit of an operation for which neither the configuration nor the service has one.
 pub(crate) const LONG_LIMIT: Duration = Duration::from_secs(3600);
@@ -29,7 +31,7 @@ impl Scripts {
             && !self.configured_timeouts.contains(&(id.clone(), action))
     }
 
-    /// Returns true for a start or planned stop with the default timeout.
+    /// Returns true for a start or stop with the default timeout, except the stop of a service that has failed.
     pub(crate) fn may_overrun(&self, request: &OpRequest) -> bool {
         matches!(request.action, OpAction::Start | OpAction::Stop)
             && !request.options.is_urgent
@@ -45,6 +47,31 @@ impl Scripts {
         let failed = failed_starts().get(&(self.ha_dir.clone(), request.resource.id.clone())).copied();
         let retry_limit = failed.filter(|_| request.action == OpAction::Start).unwrap_or_default() * 2;
         request.timeout.max(limit).max(Duration::from_secs(retry_limit.as_secs()))
+    }
+
+    /// Runs `work`, and returns a message instead if it hangs. `tasks` is as for [`wait_until_hung`]. The stop of a planned move
+    /// never counts as hung, and neither does an operation that cannot outlast its timeout.
+    pub(crate) async fn unless_hung<T, F>(
+        &self,
+        request: &OpRequest,
+        tasks: impl Fn() -> F,
+        work: impl Future<Output = T>,
+    ) -> Result<T, String>
+    where
+        F: Future<Output = Option<Vec<String>>>,
+    {
+        let is_watched =
+            self.may_overrun(request) && (request.action == OpAction::Start || request.options.follows_fault);
+        let began_at = Instant::now();
+        let limits = (self.time_limit(request, Duration::ZERO), self.time_limit(request, LONG_LIMIT));
+        tokio::select! {
+            biased;
+            result = work => Ok(result),
+            () = wait_until_hung(limits, tasks), if is_watched => {
+                let elapsed = format_duration(Duration::from_secs(began_at.elapsed().as_secs()));
+                Err(format!("{} did not finish within {elapsed}, and seems to hang{}", request.action, timeout_advice(request)))
+            }
+        }
     }
 
     /// Remembers the duration of a failed start for [`Scripts::time_limit`].

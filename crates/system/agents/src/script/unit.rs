@@ -54,6 +54,7 @@ pub(super) fn service_by_name(
 
 /// One resource operation on one systemd unit.
 struct UnitOperation<'a> {
+    scripts: &'a Scripts,
     service: &'a SystemdService,
     control: &'a SystemdClient,
     request: &'a OpRequest,
@@ -70,7 +71,7 @@ pub(super) async fn run(
     record: &ServiceRecord,
     remark: &mut Option<String>,
 ) -> io::Result<OpOutcome> {
-    let operation = UnitOperation { service, control: &service.control, request };
+    let operation = UnitOperation { scripts, service, control: &service.control, request };
     let outcome = match request.action {
         OpAction::Probe | OpAction::Monitor => operation.check_state().await?,
         OpAction::Start => operation.start().await?,
@@ -201,7 +202,10 @@ impl UnitOperation<'_> {
     async fn start(&self) -> io::Result<OpOutcome> {
         self.service.prepare_start().await?;
         let (name, started_at) = (&self.service.name, SystemTime::now());
-        let finished = self.control.run_resource_job(UnitJob::Start, &[name]).await?;
+        let finished = match self.unless_hung(self.control.run_resource_job(UnitJob::Start, &[name])).await {
+            Ok(finished) => finished?,
+            Err(message) => return Ok(OpOutcome::TimedOut { message }),
+        };
         Ok(match finished.termination {
             Termination::Exited(0) => match self.check_state().await? {
                 OpOutcome::NotRunning => failure_outcome(format!(
@@ -271,21 +275,33 @@ impl UnitOperation<'_> {
         }
 
         procfs::resume_stopped(&service::unit_processes(&states).unwrap_or_default());
-        let finished = match units.would_deadlock().await? {
-            true => units.stop_now().await?,
-            false => self.control.run_resource_job(UnitJob::Stop, &[name]).await?,
-        };
-        let reason = match finished.termination {
-            Termination::Exited(0) => "systemctl stop reported success".to_owned(),
-            Termination::Exited(_) | Termination::Signalled(_) => {
-                format!("systemctl stop failed{}", reason_suffix(&finished))
+        let job = async {
+            let finished = match units.would_deadlock().await? {
+                true => units.stop_now().await?,
+                false => self.control.run_resource_job(UnitJob::Stop, &[name]).await?,
+            };
+            if finished.termination != Termination::Cancelled {
+                units.wait_for_jobs().await?;
             }
-            Termination::TimedOut { .. } => self.timeout_message(),
-            Termination::Cancelled => return Ok(OpOutcome::Cancelled),
+            io::Result::Ok(finished)
+        };
+        let (reason, time_left) = match self.unless_hung(job).await {
+            Ok(finished) => {
+                let finished = finished?;
+                let reason = match finished.termination {
+                    Termination::Exited(0) => "systemctl stop reported success".to_owned(),
+                    Termination::Exited(_) | Termination::Signalled(_) => {
+                        format!("systemctl stop failed{}", reason_suffix(&finished))
+                    }
+                    Termination::TimedOut { .. } => self.timeout_message(),
+                    Termination::Cancelled => return Ok(OpOutcome::Cancelled),
+                };
+                (reason, self.control.time_left())
+            }
+            Err(reason) => (reason, Duration::ZERO),
         };
 
-        units.wait_for_jobs().await?;
-        let (remaining, leftovers) = self.await_stopped(units, self.control.time_left()).await?;
+        let (remaining, leftovers) = self.await_stopped(units, time_left).await?;
         if remaining.is_empty() {
             return self.kill_leftovers(units, leftovers, remark).await;
         }
@@ -354,6 +370,12 @@ impl UnitOperation<'_> {
             }
             backoff.wait().await?;
         }
+    }
+
+    /// Waits for a job of a unit, and returns a message instead if the job hangs and systemd would wait for ever.
+    async fn unless_hung<T>(&self, job: impl Future<Output = T>) -> Result<T, String> {
+        let result = self.scripts.unless_hung(self.request, || self.service.unlimited_tasks(), Box::pin(job)).await;
+        result.map_err(|message| format!("{}: its {message}", self.service.name))
     }
 
     fn timeout_message(&self) -> String {

@@ -536,3 +536,14 @@ async fn a_reboot_without_inner_timeouts_is_confirmed_when_the_node_stays_off() 
     let message = run(&with_metadata(device).await, FenceTask::Reboot, "b", LONG_TIMEOUT).await.unwrap();
     assert!(message.contains("the node is off"), "{message}");
 }
+
+/// Harm: `fence_pve` logs an error for an unrelated host, and the dead node is reset again and again without a failover.
+#[tokio::test]
+async fn errors_that_a_library_agent_logs_do_not_undo_its_success() {
+    let script = "echo 'ERROR:root:Failed: Unable to get status of another host' >&2";
+    let (site, device) = logging_agent("<parameter name='power_timeout'/>", POWER_ACTIONS, script, &[]);
+    let device = with_metadata(device).await;
+    assert_eq!(run(&device, FenceTask::Reboot, "b", LONG_TIMEOUT).await, Ok("reboot is confirmed".into()));
+    assert_eq!(read_file(&site, "told").lines().count(), 1);
+    assert!(run(&device, FenceTask::Check, "b", LONG_TIMEOUT).await.is_ok());
+}

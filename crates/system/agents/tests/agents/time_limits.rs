@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use crate::units::site_with_units;
+use crate::units_external::set_state;
 use hearth_types::OpAction::{Start, Stop};
 use hearth_types::{OpAction, OpOutcome, OpRequest};
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_millis(1500);
 
 const SLOW_SCRIPT: &str = r#"case $1 in
-start) sleep 2.5; : >"$SITE/on" ;;
+start) timeout 2.5 sh -c 'while :; do :; done'; : >"$SITE/on" ;;
 stop) sleep 2.5; rm -f "$SITE/on" ;;
 status) [ -e "$SITE/on" ] && echo running || { echo stopped; exit 3; } ;;
 esac"#;
@@ -32,9 +33,10 @@ fn request(action: OpAction, agent: &str) -> OpRequest {
 
 /// Harm: a database is killed in its crash recovery again and again, or in its last checkpoint.
 #[tokio::test]
-async fn start_and_planned_stop_may_outlast_the_default_timeout() {
+async fn working_start_and_planned_stop_may_outlast_the_default_timeout() {
     let start_and_stop = async |agent| {
         let site = slow_site();
+        set_state(&site, "db.service", "ActiveState=activating\nTimeoutStartUSec=15min");
         for action in [Start, Stop] {
             let result = site.run_for_result(request(action, agent)).await;
             assert_eq!((result.outcome, result.remark), (OpOutcome::Ok, None), "{action} {agent}");
@@ -84,4 +86,43 @@ esac"#;
     let stopped = site.run_for_result(request(Stop, "script")).await;
     assert_eq!((stopped.outcome, stopped.remark), (OpOutcome::Ok, None));
     assert_eq!(site.read_file("data"), "whole\n");
+}
+
+/// Harm: a script that waits for an unreachable server keeps its service down for an hour, beside a healthy node.
+#[tokio::test]
+async fn start_or_stop_after_a_fault_is_killed_if_it_only_waits() {
+    let run = async |action: OpAction| {
+        let site = slow_site();
+        site.write_script("script", &format!("case $1 in {action}) while :; do sleep 0.5; done ;; status) test -e /none && echo running || echo stopped ;; esac"));
+        let mut request = request(action, "script");
+        request.options.follows_fault = true;
+        site.run_for_result(request).await
+    };
+    let (start, stop) = tokio::join!(run(Start), run(Stop));
+    assert!(failure_message(start.outcome).contains("seems to hang (see `timeout start TIME"));
+    assert!(stop.remark.is_some_and(|remark| remark.contains("seems to hang")));
+}
+
+/// Harm: after a lost link, a database is killed while it is writing its buffers.
+#[tokio::test]
+async fn stop_after_a_fault_continues_while_it_works() {
+    let site = slow_site();
+    site.write_script("script", &SLOW_SCRIPT.replace("sleep 2.5", "timeout 3.5 sh -c 'while :; do :; done'"));
+    let mut stop = request(Stop, "script");
+    stop.options.follows_fault = true;
+    let result = site.run_for_result(stop).await;
+    assert_eq!((result.outcome, result.remark), (OpOutcome::Ok, None));
+}
+
+/// Harm: systemd waits for ever for a unit without a timeout; or Hearth interrupts a unit within its own limit.
+#[tokio::test]
+async fn idle_unit_is_waited_for_only_within_a_finite_timeout() {
+    let start = async |agent, timeout: &str| {
+        let site = slow_site();
+        set_state(&site, "db.service", &format!("ActiveState=activating\nTimeoutStartUSec={timeout}"));
+        site.run(request(Start, agent)).await
+    };
+    let (unlimited, limited) = tokio::join!(start("systemd:db", "infinity"), start("systemd:db", "15min"));
+    assert!(failure_message(unlimited).contains("seems to hang"));
+    assert_eq!(limited, OpOutcome::Ok);
 }

@@ -161,6 +161,8 @@ pub enum ProbeEvent<K> {
         /// The MAC address in the replies.
         mac: String,
     },
+    /// Another prober has sent an echo request to this host. Reported only while a target is probed by ICMP.
+    ProbedByPeer,
     /// The probe could not be sent, or its responses could not be read.
     Failed {
         /// The target's key.
@@ -457,7 +459,7 @@ impl<K: Clone + Ord> ProbeWorker<K> {
             Some(pinger) => pinger,
             None => Pinger::new().with_context(failed)?,
         };
-        let sent = self.pinger.insert(pinger).send(ip).with_context(failed)?;
+        let sent = self.pinger.insert(pinger).probe_peer(ip).with_context(failed)?;
         self.pending_pings.push_back((ip, sent));
         if self.pending_pings.len() > MAX_PENDING_PINGS {
             self.pending_pings.pop_front();
@@ -500,7 +502,10 @@ impl<K: Clone + Ord> ProbeWorker<K> {
             }
         }
 
-        let echoes = self.pinger.as_ref().map(Pinger::receive).unwrap_or_default();
+        let (echoes, is_probed) = self.pinger.as_ref().map(Pinger::receive_with_probes).unwrap_or_default();
+        if is_probed {
+            self.emit(ProbeEvent::ProbedByPeer);
+        }
         for echo in echoes.into_iter().filter(|echo| self.pending_pings.contains(echo)) {
             let pinged = self.target_states.iter().filter(|state| state.target.icmp && state.target.ip == echo.0);
             for state in pinged {

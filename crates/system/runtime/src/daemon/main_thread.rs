@@ -267,6 +267,7 @@ impl MainThread {
             {
                 self.slots.send_pill(PillRequest { id, target, task, timeout, last_seen_at });
             }
+            Output::CancelFence(id) => self.ops.fence_tracker().cancel_command(id),
             Output::Slot { command } => self.slots.configure(command),
             Output::Tiebreaker { command } => self.disk_locks.set_command(command),
             Output::Fence { id, device, node, task, timeout, last_packet_at } => {
@@ -505,7 +506,7 @@ fn build_agents(config: &Config, dirs: &Directories, addresses: &Arc<AddressAgen
 fn read_fence_timeouts(config: &Config, to_loop: &LoopSender) -> JoinHandle<()> {
     let (fencing, to_loop) = (config.cluster.fencing.clone(), to_loop.clone());
     tokio::spawn(async move {
-        if fencing.uses_recommendations() {
+        if fencing.agent_timeout.is_some() {
             to_loop.send_input(Input::FenceTimeouts(crate::fencing::timeouts::query_advised_timeouts(&fencing).await));
         }
     })

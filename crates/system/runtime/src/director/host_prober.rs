@@ -65,7 +65,7 @@ impl HostProber {
             ProbeEvent::Responded { key, .. } => self.hosts.on_response(key),
             ProbeEvent::Proxy { key, .. } => self.hosts.on_proxy_response(key),
             // A probe that could not be sent does not count against the host.
-            ProbeEvent::Failed { .. } => {}
+            ProbeEvent::Failed { .. } | ProbeEvent::ProbedByPeer => {}
         }
         Vec::new()
     }

@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
+use tokio::task::AbortHandle;
 
 /// How long an agent may take to print its metadata.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
@@ -72,6 +73,7 @@ pub(crate) struct FenceTracker {
     unfencing_count: Arc<watch::Sender<usize>>,
     histories: Arc<Mutex<DeviceHistories>>,
     off_reports: Arc<Mutex<OffReports>>,
+    running_commands: Arc<Mutex<BTreeMap<FenceId, AbortHandle>>>,
 }
 
 impl FenceTracker {
@@ -79,6 +81,11 @@ impl FenceTracker {
     pub(crate) fn retain_devices(&self, devices: &[FenceDevice]) {
         let mut histories = self.histories.lock().unwrap_or_else(PoisonError::into_inner);
         histories.retain(|(name, _), _| devices.iter().any(|device| device.name == *name));
+    }
+
+    /// Kills the program of a command, if it is still running. No result is reported.
+    pub(crate) fn cancel_command(&self, id: FenceId) {
+        self.running_commands.lock().unwrap_or_else(PoisonError::into_inner).get(&id).inspect(|task| task.abort());
     }
 
     /// Waits until no device is unfencing this node.
@@ -135,7 +142,7 @@ pub(crate) struct FenceCommand {
     pub(crate) last_heartbeat_at: Option<Timestamp>,
 }
 
-/// Starts a fence command in the background. The result is always reported as `Input::FenceFinished`.
+/// Starts a fence command in the background. The result is reported as `Input::FenceFinished`.
 ///
 /// The device's parameters, which may be secret, come from the running configuration. Needs the tokio runtime.
 pub(crate) fn start_fence_command(
@@ -164,8 +171,10 @@ pub(crate) fn start_fence_command(
         tracker.unfencing_count.send_modify(|count| *count += 1);
     }
 
+    let mut running = tracker.running_commands.lock().unwrap_or_else(PoisonError::into_inner);
     let (metadata_cache, tracker, name) = (metadata_cache.clone(), tracker.clone(), requested.name.clone());
-    tokio::spawn(async move {
+    let id = command.id;
+    let task = tokio::spawn(async move {
         let started_at = Instant::now();
         let result = match agent {
             Some(device) if command.task == FenceTask::Check => {
@@ -179,8 +188,10 @@ pub(crate) fn start_fence_command(
             tracker.unfencing_count.send_modify(|count| *count -= 1);
         }
         let result = result.map_err(|error| format!("{error:#}"));
-        to_loop.send_input(Input::FenceFinished { id: command.id, result, duration: started_at.elapsed() });
+        to_loop.send_input(Input::FenceFinished { id, result, duration: started_at.elapsed() });
     });
+    running.retain(|_, task| !task.is_finished());
+    running.insert(id, task.abort_handle());
 }
 
 /// For a device check, returns the device as configured for each of its other remote targets. Returns nothing for other

@@ -107,14 +107,16 @@ impl PairModel {
     /// Returns true if the product's fencing time slots allow `node` to send a fence command now.
     pub(super) fn is_in_fence_slot(&self, state: &PairState, node: usize) -> bool {
         let local = &state.nodes[node];
-        let has_first_slot = if let SavedState::Paired(Some(owner)) = local.saved { owner == node } else { node == 0 };
+        let has_first_slot = if let SavedState::Paired(Some(owner)) = local.saved { owner != node } else { node == 0 };
+        let yields = has_first_slot && local.daemon.was_probed && self.enforces(Safeguard::ProbedNodeYields);
         let slots = FenceTimeSlots::new(TimeSlotInputs {
             origin: end_of_wait(DEADTIME_TICKS, local.daemon.since_contact),
             local_slot_length: ticks_to_duration(self.fence_slot_length()),
             peer_slot_length: ticks_to_duration(self.fence_slot_length()),
             has_first_slot,
-            // A node that is not connected gets a subset of the same time slots, so this is the worst case.
-            is_connected: true,
+            // Any other reason to skip a slot leaves a subset of the same slots, so this is the worst case.
+            skips_slot: yields || (local.daemon.is_fence_target && self.enforces(Safeguard::TargetYields)),
+            borrows_slot: !has_first_slot && local.daemon.has_probe_reply,
             start_window: ticks_to_duration(LEASE_TICKS),
         });
         slots.next_start_time(NOW) == NOW

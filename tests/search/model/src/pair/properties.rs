@@ -1,7 +1,7 @@
 //! The properties that the searches check, and the model checker's view of the model.
 
 use super::evidence::takeover_situation;
-use super::state::{Network, PairState, RunState};
+use super::state::{Network, Node, PairState, RunState, SavedState};
 use super::steps::Step;
 use super::third_machine::FORGET_TICKS;
 use super::world::{DEADTIME_TICKS, Fault, PairModel, ResourceKind, SafetyProperty};
@@ -78,6 +78,14 @@ impl Model for PairModel {
             }),
             Property::sometimes("fence after off report", |_, state: &PairState| {
                 state.nodes.iter().any(|node| node.fence_command.is_some_and(|command| command.follows_off_report))
+            }),
+            Property::sometimes("borrowed turn", |_, state: &PairState| {
+                let Node { daemon, fence_command, .. } = state.nodes[1];
+                fence_command.is_some()
+                    && daemon.has_probe_reply
+                    && daemon.since_contact == DEADTIME_TICKS
+                    && !daemon.peer_is_reported_off
+                    && state.nodes[1].saved == SavedState::Paired(Some(1))
             }),
             Property::sometimes("second node fences", |world: &PairModel, state: &PairState| {
                 state.nodes[1].fence_command.is_some()

@@ -85,6 +85,12 @@ fn one_survivor_search() -> PairModel {
     }
 }
 
+/// Returns a search with a device that takes longer than deadtime, so that its command is still in flight in the next split.
+fn slow_device_search() -> PairModel {
+    let world = PairModel { fence_timeout: 5, faults: vec![Fault::Split], ..one_survivor_search() };
+    with(PairModel { name: format!("{}, slow device", world.name), ..world }, Fault::FlapDuringFence)
+}
+
 pub(super) fn with(world: PairModel, fault: Fault) -> PairModel {
     PairModel {
         name: format!("{}, with {fault:?}", world.name),
@@ -121,7 +127,8 @@ fn protection_searches() -> Vec<CoveredSearch> {
         (unfenced_search(), &["unfenced", "resigned"]),
         (with_unequal_timers(unfenced_search()), &["unfenced"]),
         (with_unequal_timers(disk_lock_search(Protection::DiskLock, ResourceKind::Address)), &["tiebreaker"]),
-        (one_survivor_search(), &["fenced", "second node fences", "fence after off report"]),
+        (one_survivor_search(), &["fenced", "second node fences", "fence after off report", "borrowed turn"]),
+        (slow_device_search(), &["second node fences", "borrowed turn"]),
     ]
 }
 
@@ -141,11 +148,7 @@ pub fn exception_searches() -> Vec<PairModel> {
         with(one_survivor_search(), Fault::RestartInSplit),
         with(one_survivor_search(), Fault::GuestPause),
         with(one_survivor_search(), Fault::SplitDuringMove),
-        // This needs a device that takes longer than deadtime.
-        with(
-            PairModel { fence_timeout: 5, faults: vec![Fault::Split], ..one_survivor_search() },
-            Fault::FlapDuringFence,
-        ),
+        with(slow_device_search(), Fault::DaemonCrash),
         with(unfenced_search(), Fault::SilentPort),
     ]
 }
@@ -162,6 +165,9 @@ pub fn safeguard_searches() -> Vec<PairModel> {
         without(disk_lock_search(Protection::DiskLock, ResourceKind::Address), Safeguard::PersistentLock),
         without(one_survivor_search(), Safeguard::RetriesTakeTurns),
         without(one_survivor_search(), Safeguard::PacketCancelsOffReport),
+        without(one_survivor_search(), Safeguard::ProbedNodeYields),
+        without(slow_device_search(), Safeguard::TurnCoversTimeout),
+        without(slow_device_search(), Safeguard::TargetYields),
         without(with_unequal_timers(unfenced_search()), Safeguard::LongestDeadtime),
         without(
             with_unequal_timers(disk_lock_search(Protection::DiskLock, ResourceKind::Address)),

@@ -36,6 +36,8 @@ pub enum SavedState {
 pub enum Network {
     Up,
     Split,
+    /// The heartbeats are lost, but echo requests and their replies pass.
+    Filtered,
     /// Only this node receives heartbeats.
     OneWay(usize),
     NoCarrier(usize),
@@ -77,6 +79,12 @@ pub struct DaemonMemory {
     pub is_fence_simulated: bool,
     /// True if the fence device has reported the peer as off since the peer's last packet.
     pub peer_is_reported_off: bool,
+    /// True if the peer's host has answered a probe shortly before the first turn, which lets this node borrow that turn.
+    pub has_probe_reply: bool,
+    /// True if a probe of the peer has arrived since the last contact.
+    pub was_probed: bool,
+    /// True if the peer's last heartbeat reported a fence command in flight.
+    pub is_fence_target: bool,
     /// True if the daemon's last fence command has failed.
     pub is_retrying: bool,
     /// The ticks for which the tiebreaker has favoured this node.
@@ -105,6 +113,8 @@ pub struct FenceCommand {
     pub follows_off_report: bool,
     /// True if the sender has lost power since it sent the command.
     pub has_lost_sender: bool,
+    /// True if the daemon that sent the command has exited, so that no heartbeat reports the command.
+    pub is_forgotten: bool,
 }
 
 /// The state of one node of the pair.
@@ -158,8 +168,12 @@ impl Node {
     }
 
     pub fn kill_daemon(&mut self) {
+        let has_had_contact = self.daemon.has_had_contact;
         (self.power, self.daemon) = (RunState::NoDaemon, DaemonMemory::default());
-        self.fence_command = self.fence_command.map(|command| FenceCommand { is_outdated: true, ..command });
+        if let Some(command) = &mut self.fence_command {
+            command.is_outdated = true;
+            command.is_forgotten |= has_had_contact;
+        }
     }
 
     pub fn switch_off(&mut self) {

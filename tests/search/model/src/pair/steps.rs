@@ -55,6 +55,7 @@ impl PairModel {
         let can_tick = self.can_tick(state);
         add(can_tick, Step::Tick(Network::Up));
         add(can_tick && self.allows_fault(Fault::Split), Step::Tick(Network::Split));
+        add(can_tick && self.safety_property == SafetyProperty::OneSurvives, Step::Tick(Network::Filtered));
         let has_owner = state.nodes.iter().any(|node| node.power == RunState::Running && node.serves(self.resource));
         let pulled_cable = if has_owner { Fault::PulledCable } else { Fault::PulledCableWithoutOwner };
         add(can_tick && self.allows_fault(pulled_cable), Step::Tick(Network::DarkCable));

@@ -23,6 +23,7 @@ impl PairModel {
         self.record_network(state, network);
         for node in 0..2 {
             self.probe_third_machine(state, network, node);
+            self.probe_peer_host(state, network, node);
         }
 
         let sent = *state;
@@ -64,6 +65,19 @@ impl PairModel {
             };
             let is_relevant = matches!(network, Network::SilentPort(_) | Network::PortOpening);
             state.last_network = if is_relevant { network } else { Network::Up };
+        }
+    }
+
+    /// Sends the probe whose reply lets a node borrow the first turn. A probe without a reply could only make the peer yield.
+    fn probe_peer_host(&self, state: &mut PairState, network: Network, node: usize) {
+        let (local, peer) = (state.nodes[node], state.nodes[1 - node]);
+        let is_due = local.power == RunState::Running && local.daemon.since_contact == DEADTIME_TICKS - 1;
+        let answers = matches!(network, Network::Up | Network::Filtered)
+            && !matches!(peer.power, RunState::Off | RunState::GuestPaused);
+        if is_due && answers {
+            state.nodes[node].daemon.has_probe_reply = true;
+            // A daemon receives probes only while its peer is late.
+            state.nodes[1 - node].daemon.was_probed |= peer.daemon.since_contact > 0;
         }
     }
 
@@ -133,6 +147,8 @@ impl PairModel {
         local.daemon.is_fence_simulated &= local.daemon.peer_is_fenced;
         local.daemon.peer_is_reported_off &= !self.enforces(Safeguard::PacketCancelsOffReport);
         local.daemon.peer_has_released = false;
+        local.daemon.is_fence_target = self.safety_property == SafetyProperty::OneSurvives
+            && peer.fence_command.is_some_and(|command| !command.is_forgotten);
 
         if let Some(command) = &mut local.fence_command {
             command.is_outdated = true;
@@ -156,7 +172,7 @@ impl PairModel {
         if !sent.is_connected(network) {
             return;
         }
-        local.daemon.since_contact = 0;
+        (local.daemon.since_contact, local.daemon.has_probe_reply, local.daemon.was_probed) = (0, false, false);
         local.daemon.has_had_contact = self.safety_property == SafetyProperty::OneSurvives;
         // A sole voter starts nothing until a peer that has returned has stopped its resources and given up its epoch.
         local.daemon.blocks_data &= local.is_alone() && (peer.is_alone() || peer.is_resource_running);

@@ -135,6 +135,12 @@ pub enum Safeguard {
     PersistentLock,
     /// R-PAIR-2: the retry of a failed fence command also waits for the node's fencing time slot.
     RetriesTakeTurns,
+    /// R-PAIR-2: a turn lasts until its command has timed out, however quickly the device answers queries.
+    TurnCoversTimeout,
+    /// R-PAIR-2: the first node leaves its turn to a peer whose probes arrive.
+    ProbedNodeYields,
+    /// R-PAIR-9: a node leaves out its turn if the peer has reported a command in flight.
+    TargetYields,
     /// R-PAIR-2: a packet of the peer cancels the report that it is off.
     PacketCancelsOffReport,
     /// R-LEASE-14: a takeover waits for the longer of the two deadtimes.
@@ -231,6 +237,6 @@ impl PairModel {
 
     /// Returns the length of one node's fencing time slot, in ticks.
     pub(super) fn fence_slot_length(&self) -> u8 {
-        self.fence_timeout + DEADTIME_TICKS
+        DEADTIME_TICKS + if self.enforces(Safeguard::TurnCoversTimeout) { self.fence_timeout } else { 1 }
     }
 }

@@ -35,5 +35,6 @@ pub fn heartbeat_of_b(incarnation: Incarnation, number: u64, report: Option<Peer
         watchdog: None,
         unlisted_nodes: None,
         tiebreaker: None,
+        fence_targets: None,
     }
 }

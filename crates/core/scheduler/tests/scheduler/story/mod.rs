@@ -212,7 +212,8 @@ impl Scenario {
             Some(group) if *group != "all" => vec![(*group).into()],
             _ => all.collect(),
         };
-        let override_entry = |change| Entry::Override { request: request.clone(), change, by: "root".into() };
+        let override_entry =
+            |change| Entry::Override { request: request.clone(), change, by: "root".into(), guard: None };
 
         match tokens {
             ["takeover", _, to] => {

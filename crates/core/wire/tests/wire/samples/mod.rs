@@ -47,6 +47,7 @@ pub fn sample_heartbeat() -> Heartbeat {
         watchdog: None,
         unlisted_nodes: None,
         tiebreaker: None,
+        fence_targets: None,
     }
 }
 

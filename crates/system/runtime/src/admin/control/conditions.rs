@@ -45,7 +45,7 @@ enum ConditionFinding {
     /// The condition has cleared if this finding lasts for [`CONFIRM_AFTER`]. A node that has just become a backup node
     /// may still fail its tests.
     Receding(String),
-    /// A group is stopping or starting. That is not reported, but the time counts if the start fails.
+    /// A group is starting for the first time, or stopping on purpose. That is not reported, but the time counts if it fails.
     Pending,
 }
 
@@ -165,6 +165,10 @@ fn group_finding(status: &Status, group: &GroupView) -> Option<ConditionFinding>
     let label = group.label();
     // Maintenance keeps a new group from starting, but does not explain why a running one went down.
     let has_run = || status.availability.iter().any(|history| history.group == group.id);
+    let is_wanted = || {
+        status.group_members(group).all(|member| !member.disabled)
+            && status.nodes.iter().any(|node| node.state == NodeState::Active)
+    };
     Some(match (group.health, &group.node) {
         // This node left while the group was running elsewhere. It may have been removed from the cluster since.
         (_, Some(_)) if status.internal.has_left => return None,
@@ -186,6 +190,11 @@ fn group_finding(status: &Status, group: &GroupView) -> Option<ConditionFinding>
             ConditionFinding::Suspected(format!(
                 "{label} has been started on {node} after a fault, but is failing its check."
             ))
+        }
+        (Some(GroupHealth::Changing), node) if has_run() && is_wanted() && !lacks_only_checks(status, group) => {
+            let location = node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
+            let activity = if group.state == RunState::Stopping { "stopping" } else { "starting" };
+            ConditionFinding::Holds(format!("{label} is down: it is still {activity}{location}."))
         }
         (Some(GroupHealth::Changing), _) => ConditionFinding::Pending,
         (Some(GroupHealth::Disabled), _) => ConditionFinding::Cleared(format!("{label} is now stopped on purpose.")),
@@ -301,6 +310,28 @@ mod tests {
             outages,
         });
         assert_eq!(alert_texts(&[(0, &down), (10, &down)]), ["shop is down: b is down."]);
+    }
+
+    /// Harm: a start or stop hangs, and nobody is alerted.
+    #[test]
+    fn an_outage_is_reported_while_its_start_is_still_running() {
+        let mut starting = sample_status("changing", "up", None);
+        assert_eq!(alert_texts(&[(0, &starting), (10, &starting)]), [""; 0], "a first start is no outage");
+
+        let (group, outages) = ("ip".into(), Vec::new());
+        starting.availability.push(hearth_api::AvailabilityView {
+            group,
+            since_ms: 0,
+            day: 1.0,
+            month: 1.0,
+            year: 1.0,
+            outages,
+        });
+        assert_eq!(alert_texts(&[(0, &starting), (9, &starting)]), [""; 0]);
+        assert_eq!(alert_texts(&[(0, &starting), (10, &starting)]), ["shop is down: it is still starting on a."]);
+
+        starting.nodes.iter_mut().for_each(|node| node.state = NodeState::Leaving);
+        assert_eq!(alert_texts(&[(0, &starting), (10, &starting)]), [""; 0], "the whole cluster is being stopped");
     }
 
     #[test]

@@ -501,6 +501,7 @@ fn report_probe_event(to_loop: &LoopSender, event: ProbeEvent<ProbeSubject>) {
             let hardware = Some(mac).filter(|hardware| hardware != hearth_net::ECHO_RESPONDER);
             to_loop.send_input(Input::PeerAnswered { node, hardware, is_echo });
         }
+        ProbeEvent::ProbedByPeer => to_loop.send_input(Input::ProbedByPeer),
         ProbeEvent::Proxy { key, mac } => {
             let subject = match key {
                 ProbeSubject::Resource(resource) => resource.to_string(),

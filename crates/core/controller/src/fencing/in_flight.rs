@@ -1,0 +1,50 @@
+//! Cancels a fence command whose target has returned, and tracks the nodes that may still be switched off (R-PAIR-9).
+//!
+//! Cancelling ends the agent's retries. An order that has reached the device may take effect until the command's timeout.
+
+use crate::cluster::Cluster;
+use crate::context::Context;
+use crate::fencing::results::FenceAttempt;
+use crate::fencing::{FenceTarget, Fencing};
+use crate::{Output, Severity};
+use hearth_types::{NodeName, Timestamp};
+
+impl Fencing {
+    /// Cancels the command that is switching `node` off. Returns false if there is none.
+    pub(super) fn cancel_command(&mut self, cx: &mut Context<'_>, node: &NodeName, target: &FenceTarget) -> bool {
+        let Some(id) = target.fence.running_off_command() else { return false };
+        cx.fx.out.push(Output::CancelFence(id));
+        self.cancelled_until.insert(node.clone(), target.times_out_at);
+
+        let seconds = target.times_out_at.since(cx.now).as_secs();
+        let text = format!(
+            "{node} has returned, so its fence is cancelled. It gets no groups for {seconds} s, in which the device may still act."
+        );
+        cx.note(Severity::Warning, "fence-cancelled", node, text);
+        true
+    }
+
+    /// Returns true if a command to switch the node off is under way or may still take effect.
+    pub(super) fn has_command_in_flight(&self, node: &NodeName) -> bool {
+        let is_under_way =
+            |target: &FenceTarget| target.fence.running_off_command().is_some() || target.fence.is_partly_confirmed();
+        self.cancelled_until.contains_key(node) || self.fences.get(node).is_some_and(is_under_way)
+    }
+
+    /// Returns true if a command to switch the node off is in flight, or has succeeded since its last packet. Such a node is
+    /// not admitted, because it would lose power while it starts resources.
+    pub(crate) fn is_switching_off(&self, cluster: &Cluster, node: &NodeName) -> bool {
+        let mut fenced_at =
+            self.history.iter().filter(|attempt| attempt.node == *node).filter_map(FenceAttempt::fenced_at);
+        self.has_command_in_flight(node)
+            || fenced_at.any(|at| cluster.last_heard_at(node).is_some_and(|heard_at| heard_at <= at))
+    }
+
+    /// Updates the fence targets that this node's heartbeats report.
+    pub(crate) fn publish_targets(&mut self, cluster: &mut Cluster, now: Timestamp) {
+        self.cancelled_until.retain(|_, until| now < *until);
+        let cancelled = self.cancelled_until.keys().filter(|node| !self.fences.contains_key(*node));
+        let targets = self.fences.keys().chain(cancelled).filter(|node| self.has_command_in_flight(node));
+        cluster.set_local_fence_targets(targets.cloned().collect());
+    }
+}

@@ -1,0 +1,109 @@
+//! The turns of a fenced pair, and commands that are in flight when contact returns (R-PAIR-2, R-PAIR-9).
+
+use crate::stories::cluster::{A, B, ms};
+use hearth_sim::act::SwitchMode;
+use hearth_sim::layout::{Layout, filesystem, group};
+use hearth_sim::{Act, Simulator};
+
+/// Returns a pair in which `a` has mounted a file system. Its switches need 5 s of their timeout of 60 s.
+fn start_pair(seed: u64, mode: SwitchMode, has_router: bool) -> Simulator {
+    let mut layout = Layout::new(2);
+    (layout.stonith, layout.fence_agents, layout.default_router) = (true, true, has_router);
+    (layout.fence_timeout, layout.has_retry_window) = (ms(60_000), true);
+    layout.variants = vec![vec![group(&["a"], vec![filesystem("/srv")])]];
+    let mut world = Simulator::with_healthy_cluster(layout, seed, None);
+    [A, B].iter().for_each(|node| world.act(&Act::Switch(*node, mode)));
+    world.run(ms(3000 + 7 * seed));
+    world
+}
+
+fn count_events(world: &Simulator, node: usize, name: &str) -> usize {
+    world.site.hosts[node].events.iter().filter(|logged| logged.event.name == name).count()
+}
+
+fn orders(world: &Simulator) -> [usize; 2] {
+    [A, B].map(|node| count_events(world, node, "fence-ordered"))
+}
+
+/// Harm: clients wait for a whole turn although only one node is alive.
+#[test]
+fn a_frozen_node_is_fenced_without_waiting_for_a_turn() {
+    for (seed, has_router, frozen) in (0..16).map(|seed| (seed, seed % 2 == 0, seed as usize / 2 % 2)) {
+        let mut world = start_pair(seed, SwitchMode::Works, has_router);
+        world.act(&Act::Freeze(frozen));
+        world.run(ms(600));
+        assert_eq!(orders(&world)[1 - frozen], 1, "seed {seed}");
+    }
+}
+
+/// Harm: both nodes are switched off; or a filtered port costs the healthy owner its service.
+#[test]
+fn only_one_node_fences_in_a_split() {
+    let filter = [Act::DropHeartbeats(A, true), Act::DropHeartbeats(B, true)];
+    for seed in 0..8 {
+        let cases = [
+            (true, &[Act::Split(vec![A])][..], [0, 1]),
+            (false, &[Act::Split(vec![A])], [1, 0]),
+            (true, &filter, [1, 0]),
+        ];
+        for (has_router, acts, expected) in cases {
+            let mut world = start_pair(seed, SwitchMode::Slow, has_router);
+            acts.iter().for_each(|act| world.act(act));
+            world.run(ms(5400));
+            assert_eq!(orders(&world), expected, "seed {seed}: {acts:?}");
+            world.run(ms(20_000));
+            assert_eq!((world.site.running_on(&"/srv".into()).len(), world.violations.len()), (1, 0));
+        }
+    }
+}
+
+/// Harm: an order that the agent is still repeating switches off a node that has long returned.
+#[test]
+fn the_return_of_the_peer_cancels_the_command() {
+    let mut world = start_pair(0, SwitchMode::Busy, true);
+    let incarnation = world.site.hosts[B].incarnation;
+    world.act(&Act::Freeze(B));
+    world.run(ms(1000));
+    world.act(&Act::Thaw(B));
+    world.run(ms(30_000));
+    assert_eq!((count_events(&world, A, "fence-cancelled"), world.site.hosts[B].incarnation), (1, incarnation));
+
+    for node in [A, B] {
+        let status = world.site.status(node).expect("a status");
+        assert!(
+            status.health == "degraded" && status.summary.contains("b may still be switched off"),
+            "{}",
+            status.summary
+        );
+    }
+    world.run(ms(31_000));
+    assert_eq!(hearth_sim::check::health_problem(&world.site), None);
+}
+
+/// Harm: a service starts on a node that loses power in the middle of that start.
+#[test]
+fn a_node_that_may_still_be_switched_off_gets_no_group() {
+    let mut world = start_pair(0, SwitchMode::Slow, true);
+    world.act(&Act::Freeze(B));
+    world.run(ms(1000));
+    world.act(&Act::Thaw(B));
+    world.run(ms(1500));
+    world.act(&Act::Takeover(B));
+    world.act(&Act::Standby(A));
+    world.run(ms(15_000));
+    assert_eq!(world.site.hosts[B].start_counts.len(), 0);
+    assert_eq!((world.site.running_on(&"/srv".into()), world.violations.len()), (vec![A], 0));
+}
+
+/// Harm: after a short contact, the target goes first in a new split, while the order against it is still in the device.
+#[test]
+fn the_target_of_a_command_in_flight_does_not_fence_back() {
+    let mut world = start_pair(0, SwitchMode::Slow, true);
+    world.act(&Act::Freeze(B));
+    world.run(ms(1000));
+    world.act(&Act::Thaw(B));
+    world.run(ms(1500));
+    world.act(&Act::Split(vec![A]));
+    world.run(ms(2900));
+    assert_eq!(orders(&world), [1, 0]);
+}
