@@ -45,9 +45,9 @@ AGENTS = {
 # Further parameters for a noisy device, and the text that the agent then logs in every call.
 NOISE = {
     "ipmilan": ("verbose=1", "Unable to Get Channel Cipher Suites"),
-    "redfish": ("verbose=1 verbose_level=0", "WARNING: Parse error"),
+    "redfish": ("verbose=1 verbose_level=0", "Parse error: Ignoring"),
     "pve": ("", "ERROR: Cannot parse json"),
-    "virsh": ("verbose=1 verbose_level=0", "WARNING: Parse error"),
+    "virsh": ("verbose=1 verbose_level=0", "Parse error: Ignoring"),
 }
 OUTAGES = {"refusing": "reject with tcp reset", "silent": "drop"}
 
@@ -246,6 +246,7 @@ class Pair:
         wait_until(lambda: survivor.name in device.off_commands, SLOW_SECONDS + BOOT_SECONDS + 15 if fault == "split" else 5)
         check(survivor.name not in device.off_commands, "the nodes have switched each other off")
         self.split(False)
+        # A hanging BMC and the noisy Redfish BMC do not boot the host again.
         if not quirk.startswith("on-hangs") and self.scene != ("redfish", "noisy", "freeze"):
             expect(f"{victim} rejoins", survivor.sees_peer)
         expect(f"{survivor.name} still serves", lambda: self.server() == survivor.name)
