@@ -114,7 +114,8 @@ class Node(Machine):
         self.lock = threading.Lock()
         settings = "cluster shop\nnode web1 web2\nbcast eth0\nauto_failback off\n"
         for node, peer in (("web1", "web2"), ("web2", "web1")):
-            settings += f"stonith_host {node} fence_{scene.agent} pcmk_host_list={peer} {device_parameters(scene, peer)}\n"
+            parameters = device_parameters(scene, peer)
+            settings += f"stonith_host {node} fence_{scene.agent} pcmk_host_list={peer} {parameters}\n"
         # libcurl looks up the name of the host, and that query must not go to this machine's name server.
         self.disk.write("/etc/hosts", f"127.0.0.1 localhost {name}\n")
         self.disk.write("/etc/resolv.conf", "nameserver 127.0.0.1\n")
@@ -239,12 +240,13 @@ class Pair:
             expect("a node is switched off", lambda: bool(device.off_commands))
         victim = device.off_commands[0] if fault == "split" else "web1"
         survivor = self.nodes["web2" if victim == "web1" else "web1"]
-        expect(f"{survivor.name} serves", lambda: survivor.name in device.off_commands or self.server() == survivor.name)
+        commands = device.off_commands
+        expect(f"{survivor.name} serves", lambda: survivor.name in commands or self.server() == survivor.name)
         self.log(f"{self.server() or 'no node'} serves")
 
         # A second command could come from an agent that is still running, or from the node that has booted.
-        wait_until(lambda: survivor.name in device.off_commands, SLOW_SECONDS + BOOT_SECONDS + 15 if fault == "split" else 5)
-        check(survivor.name not in device.off_commands, "the nodes have switched each other off")
+        wait_until(lambda: survivor.name in commands, SLOW_SECONDS + BOOT_SECONDS + 15 if fault == "split" else 5)
+        check(survivor.name not in commands, "the nodes have switched each other off")
         self.split(False)
         # A hanging BMC and the noisy Redfish BMC do not boot the host again.
         if not quirk.startswith("on-hangs") and self.scene != ("redfish", "noisy", "freeze"):
@@ -253,7 +255,6 @@ class Pair:
 
         # A host that has power again after a failed `reboot` looks like one that was never off.
         counts = (0,) if fault == "power-loss" else (1, 2) if quirk == "on-hangs-but-works" else (1,)
-        commands = device.off_commands
         check(commands in [[victim] * count for count in counts], f"the device has switched off {commands}")
         check(not self.took_over_early, "web2 had the virtual IP before web1 was off")
         check(test.returncode == 0, f"`hearth fence test web1` failed: {test.stdout}{test.stderr}")
