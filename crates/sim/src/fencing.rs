@@ -53,6 +53,10 @@ impl Simulator {
                     (self.site.hosts[node].incarnation, Ok("there is nothing to do".to_owned()));
                 self.schedule(ms(20), SimEvent::FenceResponse { node, incarnation, id, result, duration: ms(20) });
             }
+            // A simulated power switch only ever resets its node.
+            (FenceKind::Agent, None) if task == FenceTask::On && self.site.disk_keys.is_none() => {
+                self.add_to_timeline(format!("{} orders {} on", self.site.name(node), self.site.name(target)));
+            }
             (_, Some(side)) => self.execute_strip_task(node, id, (target, side), task, timeout),
             (FenceKind::Agent, None) if self.site.disk_keys.is_some() => {
                 self.execute_disk_key_task(node, id, target, task)

@@ -151,6 +151,8 @@ pub struct Layout {
     pub fence_timeout: Duration,
     /// True if `fence_timeout` is only a limit, as `stonith-timeout` is, so that a turn also has a window for retries.
     pub has_retry_window: bool,
+    /// True with `priority-fencing-delay`.
+    pub prefers_owner: bool,
     /// True if every node has an alert script.
     pub alerts: bool,
     /// The node that is added to or removed from the list of nodes during the run.
@@ -219,6 +221,7 @@ impl Layout {
             self_fence: None,
             fence_timeout: ms(1000),
             has_retry_window: false,
+            prefers_owner: false,
             alerts: false,
             changing_node: None,
             adds_node: false,
@@ -369,7 +372,12 @@ impl Layout {
     /// of every other.
     fn fencing(&self, node: usize) -> Fencing {
         let retry_window = if self.has_retry_window { self.fence_timeout / 3 } else { Duration::ZERO };
-        let timing = Fencing { timeout: self.fence_timeout, retry_window, ..Fencing::default() };
+        let timing = Fencing {
+            timeout: self.fence_timeout,
+            retry_window,
+            prefers_owner: self.prefers_owner,
+            ..Fencing::default()
+        };
         let device = |kind: &str, name: &NodeName| FenceDevice {
             name: format!("{kind}-{name}"),
             program: format!("/usr/lib/stonith/plugins/external/{}", if self.null_device { "null" } else { "switch" }),

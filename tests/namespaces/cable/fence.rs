@@ -14,6 +14,8 @@ while read -r line; do
 done
 case $action in monitor | status) exit 0 ;; esac
 mkdir -p /mnt/switch
+exec 9>/mnt/switch/lock
+flock 9
 echo "$action" >/mnt/switch/order
 while [ ! -s /mnt/switch/answer ]; do sleep 0.01; done
 read -r word </mnt/switch/answer
@@ -22,15 +24,18 @@ echo "the switch says $word" >&2
 exit 1
 "#;
 
-const FENCE_DEVICE_CONFIG: &str = "timeout fence 2s\n\
-    stonith_host a /mnt/ha.d/resource.d/fence_lab pcmk_host_list=b\n\
+const FENCE_DEVICE_CONFIG: &str = "stonith_host a /mnt/ha.d/resource.d/fence_lab pcmk_host_list=b\n\
     stonith_host b /mnt/ha.d/resource.d/fence_lab pcmk_host_list=a\n";
 
 /// Starts a pair with a group of the address and a service on `a`, and with a fence device for each node.
 pub fn start_pair() -> Testbed {
+    start_pair_with("timeout fence 2s\n")
+}
+
+fn start_pair_with(ha_cf: &str) -> Testbed {
     let script = Cluster::service_script(&programs().helper, WEB_UDP_PORT, 80);
     let mut files = ConfigFiles { haresources: "a 10.77.0.50/24/eth0 web\n".into(), ..ConfigFiles::default() };
-    files.ha_cf.push_str(FENCE_DEVICE_CONFIG);
+    files.ha_cf.extend([ha_cf, FENCE_DEVICE_CONFIG]);
     files.scripts = vec![("web".into(), script), ("fence_lab".into(), FENCE_AGENT_SCRIPT.into())];
     Testbed::new_pair(files, WEB_UDP_PORT).start_all()
 }
@@ -83,6 +88,26 @@ fn isolated_owner_is_fenced_before_its_service_moves() {
     let explanation = testbed.cluster.run_hearth("b", &["why", "web"]).unwrap();
     let explanation = String::from_utf8_lossy(&explanation.stdout).into_owned();
     assert!(explanation.contains("reports that it was switched off"), "{explanation}");
+}
+
+/// R-PAIR-2, R-PAIR-9: a turn of an hour delays the fence of neither node, and the return of the node ends the agent.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn frozen_node_is_fenced_at_once_and_its_return_cancels_the_command() {
+    for (frozen, other) in [("a", "b"), ("b", "a")] {
+        let mut testbed = start_pair_with("timeout fence 3600\n");
+        testbed.cluster.lab.freeze(frozen).unwrap();
+        assert_eq!(wait_for_fence_action(&testbed, other), "reboot");
+
+        testbed.cluster.lab.thaw(frozen).unwrap();
+        let warning = format!("{frozen} may still be switched off");
+        for node in [frozen, other] {
+            testbed.wait_for_status(node, &warning, |status| status.summary.contains(&warning));
+        }
+        let lock = std::fs::File::open(switch_file(&testbed, other, "lock")).unwrap();
+        let has_ended = || lock.try_lock().ok();
+        assert!(wait_until(TIMEOUT, ms(20), has_ended).is_some(), "the agent is still running");
+    }
 }
 
 /// R-PAIR-1: a failed fence device allows no failover, but an operator's confirmation does.
@@ -236,7 +261,7 @@ case $(cat) in *action=metadata*)
 esac
 "#;
     let mut files = ConfigFiles { haresources: "a 10.77.0.50/24/eth0\n".into(), ..ConfigFiles::default() };
-    files.ha_cf.push_str(&FENCE_DEVICE_CONFIG.replace("timeout fence 2s\n", ""));
+    files.ha_cf.push_str(FENCE_DEVICE_CONFIG);
     files.scripts = vec![("fence_lab".into(), agent.into())];
     let mut testbed = Testbed::new_pair(files, crate::testbed::ECHO_PORT).start_all();
 

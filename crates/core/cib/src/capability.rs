@@ -45,6 +45,8 @@ pub enum Capability {
     Verification,
     /// A group in maintenance returns to its node if that node was lost and has rejoined.
     ReturnInMaintenance,
+    /// The nodes of a pair agree on who has the first turn to fence. Only daemons with this capability publish their claim.
+    FenceClaims,
 }
 
 impl Capability {
@@ -64,7 +66,7 @@ impl Capability {
             | Self::StopReports
             | Self::UnfencedMajority
             | Self::Verification => 7,
-            Self::ReturnInMaintenance => 8,
+            Self::FenceClaims | Self::ReturnInMaintenance => 8,
         }
     }
 }

@@ -19,6 +19,8 @@ use std::time::Duration;
 const SERVICE_START_TIMEOUT: Duration = ms(4000);
 /// The number of groups that are placed in one batch, and the time that a batch may take.
 const PLACEMENT_BATCH: (usize, Duration) = (32, ms(500));
+/// The time for which data waits for a node that has rejoined.
+const DATA_RETURN_TIME: Duration = ms(10_000);
 /// The interval between two checks.
 const AVAILABILITY_CHECK_INTERVAL: Duration = ms(100);
 
@@ -117,7 +119,10 @@ impl AvailabilityChecker {
             };
             let head_start = down.first().filter(|_| site.is_pair()).map_or(Duration::ZERO, head_start_of);
             let placement_time = PLACEMENT_BATCH.1 * (groups.len() / PLACEMENT_BATCH.0) as u32;
-            if site.now.since(since) > within + head_start + reset_time + placement_time {
+            // Data waits for the node that used it last, in case that node becomes able to run it (R-TAKE-21).
+            let may_await_node = group.holds_data() && up.iter().any(|node| !can_host(*node));
+            let return_time = if may_await_node { DATA_RETURN_TIME } else { Duration::ZERO };
+            if site.now.since(since) > within + head_start + reset_time + placement_time + return_time {
                 let (id, name) = (&missing.id, site.name(*candidate));
                 reporter.report(format!("{name} could serve {id}, but no node has served it since {since}"));
                 self.down_since.clear();
@@ -224,8 +229,10 @@ fn is_failover_promised(site: &Site, group: &GroupSpec, up: &[usize], down: &[us
     let has_filesystem = has_resource(|spec| matches!(spec.kind, ResourceKind::Filesystem { .. }));
     let may_release_data = layout.has_consent_for_data() && !survivor.has_missed_writes;
     match () {
+        () if group.holds_data() && !may_release_data && (layout.null_device || !layout.powers_off_lost_nodes()) => {
+            false
+        }
         () if can_fence => true,
-        () if group.holds_data() && !may_release_data && !layout.powers_off_lost_nodes() => false,
         () if layout.tiebreaker_disk => survivor.slot.path == PathMode::Works && !has_filesystem,
         () if layout.tiebreaker => survivor.pingable,
         () => layout.allows_unfenced(),

@@ -40,6 +40,7 @@ impl Fencing {
     pub(crate) fn issue_fence_commands(&mut self, cx: &mut Context<'_>, resources: &Resources, lease: &mut Lease) {
         let (cluster, now) = (cx.cluster, cx.now);
         self.query_unseen_nodes(cluster, lease, now, &mut cx.fx.out);
+        self.complete_interrupted_reboots(cx);
         let no_targets = self.manual_requests.is_empty() && self.nodes_to_fence.is_empty() && self.fences.is_empty();
         if no_targets && self.operator_confirmations.is_empty() {
             return self.start_due_checks(cluster, now, &mut cx.fx.out);

@@ -7,7 +7,8 @@ use crate::context::Context;
 use crate::fencing::results::FenceAttempt;
 use crate::fencing::{FenceTarget, Fencing};
 use crate::{Output, Severity};
-use hearth_types::{NodeName, Timestamp};
+use hearth_types::{FenceTask, NodeName, Timestamp};
+use std::collections::BTreeMap;
 
 impl Fencing {
     /// Cancels the command that is switching `node` off. Returns false if there is none.
@@ -15,6 +16,9 @@ impl Fencing {
         let Some(id) = target.fence.running_off_command() else { return false };
         cx.fx.out.push(Output::CancelFence(id));
         self.cancelled_until.insert(node.clone(), target.times_out_at);
+        let is_reboot = target.last_command.as_ref().is_some_and(|command| command.task == FenceTask::Reboot);
+        self.interrupted_reboots
+            .extend(target.fence.running_device().filter(|_| is_reboot).map(|device| (node.clone(), device)));
 
         let seconds = target.times_out_at.since(cx.now).as_secs();
         let text = format!(
@@ -22,6 +26,25 @@ impl Fencing {
         );
         cx.note(Severity::Warning, "fence-cancelled", node, text);
         true
+    }
+
+    /// Switches on a node that has fallen silent after its reboot was cancelled, unless it is being fenced again. The agent may have
+    /// been killed between `off` and `on`.
+    pub(super) fn complete_interrupted_reboots(&mut self, cx: &mut Context<'_>) {
+        self.interrupted_reboots.retain(|node, _| self.cancelled_until.contains_key(node));
+        let is_silent =
+            |(node, _): &(NodeName, usize)| !cx.cluster.members().is_alive(node) && !self.nodes_to_fence.contains(node);
+        let (silent, others): (BTreeMap<_, _>, _) =
+            std::mem::take(&mut self.interrupted_reboots).into_iter().partition(is_silent);
+        self.interrupted_reboots = others;
+        for (node, index) in silent {
+            let Some(device) = cx.cluster.fence_devices().get(index).filter(|it| it.can_report_power()) else {
+                continue;
+            };
+            let (id, task, last_packet_at) = (self.next_id(), FenceTask::On, cx.cluster.last_heard_at(&node));
+            let timeout = cx.cluster.config().cluster.fencing.timeout_for(device, task);
+            cx.fx.out.push(Output::Fence { id, device: Box::new(device.clone()), node, task, timeout, last_packet_at });
+        }
     }
 
     /// Returns true if a command to switch the node off is under way or may still take effect.

@@ -31,10 +31,7 @@ impl Fencing {
         let Some(state) = cluster.cluster_state() else { return };
         let pending = cluster.state_with_pending().unwrap_or(state);
         let must_be_fenced = |(name, node): &(&NodeName, &NodeState)| {
-            // A cancelled reboot may have switched the node off, and not on again.
-            let is_needed =
-                self.cancelled_until.contains_key(*name) || (needs_fence(state, name) && needs_fence(pending, name));
-            node.member == MemberState::Lost && is_needed
+            node.member == MemberState::Lost && needs_fence(state, name) && needs_fence(pending, name)
         };
         let lost: Vec<(NodeName, MembershipGeneration)> =
             state.nodes.iter().filter(must_be_fenced).map(|(name, node)| (name.clone(), node.generation)).collect();

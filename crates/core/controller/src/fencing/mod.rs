@@ -111,6 +111,9 @@ pub(crate) struct Fencing {
     /// The time until which a cancelled command may still switch each node off.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     cancelled_until: BTreeMap<NodeName, Timestamp>,
+    /// The device of each cancelled command that would have switched its node on again.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    interrupted_reboots: BTreeMap<NodeName, usize>,
     #[serde(default)]
     probes: turns::HostProbes,
 }
@@ -153,6 +156,7 @@ impl Fencing {
         let running = self.fences.iter().filter(|(_, target)| target.fence.running_off_command().is_some());
         self.cancelled_until.extend(running.map(|(node, target)| (node.clone(), target.times_out_at)));
         self.fences.retain(|_, target| target.fence.renumber_devices(new_index));
+        self.interrupted_reboots.clear();
         self.device_checks.clear();
         self.clear_status_queries(cluster);
         self.device_tests.clear();

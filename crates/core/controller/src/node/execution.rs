@@ -135,7 +135,7 @@ impl Node {
             hearth_forecast::CANNOT_FENCE_ATTRIBUTE,
             self.fencing.unfenceable_nodes(cluster),
         );
-        attributes.set_local_attribute(cluster, now, TURN_ATTRIBUTE, turn_attribute(cluster));
+        attributes.set_local_attribute(cluster, now, TURN_ATTRIBUTE, turn_attribute(cluster, state));
         attributes.set_local_attribute(cluster, now, hearth_forecast::CANNOT_LOCK_ATTRIBUTE, cannot_lock);
         attributes.set_local_attribute(cluster, now, LOCAL_SETTINGS_ATTRIBUTE, local_settings(cluster, state));
     }

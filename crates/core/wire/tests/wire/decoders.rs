@@ -165,6 +165,7 @@ fn heartbeat_with_unknown_fields_is_decoded() {
         watchdog,
         unlisted_nodes,
         tiebreaker,
+        fence_targets: Some(vec!["node-beta".into()]),
         ..sample_heartbeat_v2()
     };
     let bytes = minicbor::to_vec(&full).expect("encodes");

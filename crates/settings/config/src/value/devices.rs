@@ -211,7 +211,7 @@ impl FenceDevice {
 
     /// Returns true if, judging by its name, the device can report whether a node is powered off. A storage fence
     /// cannot: a node without a key to the disks may still be running.
-    fn can_report_power(&self) -> bool {
+    pub fn can_report_power(&self) -> bool {
         let name = self.program.rsplit('/').next().unwrap_or_default();
         self.kind == FenceKind::Agent && !self.is_heuristic() && !matches!(name, "fence_scsi" | "fence_mpath")
     }

@@ -107,3 +107,17 @@ fn the_target_of_a_command_in_flight_does_not_fence_back() {
     world.run(ms(2900));
     assert_eq!(orders(&world), [1, 0]);
 }
+
+/// Harm: the agent is killed between `off` and `on`, and a node that needs no further fence stays off.
+#[test]
+fn a_cancelled_reboot_is_completed() {
+    let source = "cluster a b c\nstonith yes\nfence_agents yes\nfence_timeout 20s\ngroup a web\nbegin\nswitch a slow\nsplit a\nunwatched 2s\n\
+        heal\nrun 6s\nexpect event fence-cancelled of a\nunwatched 20s\nexpect well\n";
+    let played = hearth_sim::scenario::play_scenario(source, None);
+    assert!(
+        played.failures.is_empty() && played.text.contains("orders a on"),
+        "{:?}\n{}",
+        played.failures,
+        played.text
+    );
+}

@@ -24,11 +24,13 @@ fn move_request(to: &str) -> Request {
 #[test]
 fn a_drain_is_undone_whichever_daemon_restarts() {
     for (requester, restarted) in [(A, A), (B, B), (A, B)] {
-        let mut cluster = start_pair(AgentFault::HangStart);
+        let mut cluster = start_pair(AgentFault::FailStart);
+        cluster.set_agent_fault(A, "db", Some(AgentFault::Slow));
         cluster.request_and_wait(requester, standby_request("a", true));
-        cluster.run(ms(400));
+        cluster.run(ms(200));
         [Act::Kill(restarted), Act::Start(restarted)].iter().for_each(|act| cluster.act(act));
-        cluster.wait_for(ms(20_000), "the return of db", |cluster| cluster.is_running(A, "db"));
+        cluster.run(ms(10_000));
+        assert!(cluster.is_running(A, "db") && !cluster.status(A).nodes[A].standby, "{}", cluster.report());
     }
 }
 

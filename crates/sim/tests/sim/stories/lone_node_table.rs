@@ -90,7 +90,8 @@ fn build_pair(permit: Permit, state: InitialState) -> Option<Simulator> {
     layout.variants = vec![vec![group(&["a"], vec![address("10.0.0.50"), script("web")])]];
     layout.unfenced_takeover = (permit != Permit::Unfenced).then_some(false);
     layout.tiebreaker = permit == Permit::Ping;
-    layout.stonith = permit == Permit::Fenced;
+    // The table describes `a`, so `a` keeps the first turn to fence.
+    (layout.stonith, layout.prefers_owner) = (permit == Permit::Fenced, true);
 
     let mut world = Simulator::new(layout, 1, None);
     if state == InitialState::FirstStart {

@@ -33,7 +33,7 @@ fn trusting_an_unmount_causes_two_owners() {
 #[test]
 fn an_unrecognised_mount_causes_two_owners() {
     assert_mutant_mounts_twice(
-        "kill a\nunwatched 5s\npull a 0\nstart a\nunwatched 8s\nexpect /srv on b\n",
+        "kill a\nunwatched 5s\npull a 0\nstart a\nunwatched 13s\nexpect /srv on b\n",
         Mutant::ProbesReportStopped,
     );
 }

@@ -47,11 +47,11 @@ fn the_nodes_take_turns_in_a_split() {
         cluster.split(&[A]);
         cluster.wait_for(ms(20_000), "a node is fenced", |cluster| powered_nodes(cluster).len() < 2);
         assert!(
-            cluster.has_event(owner, "fence-ordered") && !cluster.has_event(backup, "fence-ordered"),
+            cluster.has_event(backup, "fence-ordered") && !cluster.has_event(owner, "fence-ordered"),
             "{}",
             cluster.report()
         );
-        assert_eq!(powered_nodes(&cluster), [owner], "{}", cluster.report());
+        assert_eq!(powered_nodes(&cluster), [backup], "{}", cluster.report());
         cluster.assert_no_violations();
     }
 }

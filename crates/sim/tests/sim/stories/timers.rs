@@ -140,7 +140,7 @@ fn the_nodes_of_a_pair_do_not_switch_each_other_off() {
     // The owner has the first fencing time slot. If the standby used its own shorter deadtime, its slot would begin at
     // about the same time.
     for deadtime in (1800..2300).step_by(50) {
-        let mut cluster = cluster(2, &[], |layout| layout.stonith = true);
+        let mut cluster = cluster(2, &[], |layout| (layout.stonith, layout.default_router) = (true, false));
         cluster.act(&Act::Deadtime(A, ms(deadtime)));
         cluster.run(ms(500));
 

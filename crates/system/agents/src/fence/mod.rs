@@ -560,7 +560,8 @@ impl FenceCommand<'_> {
 
 fn fence_environment() -> Vec<(OsString, OsString)> {
     let path = format!("/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:{}", glue::HELPER_DIR);
-    vec![("PATH".into(), path.into()), ("LC_ALL".into(), "C".into())]
+    // Python's own warnings would be quoted as the reason for a failure.
+    vec![("PATH".into(), path.into()), ("LC_ALL".into(), "C".into()), ("PYTHONWARNINGS".into(), "ignore".into())]
 }
 
 async fn run_fence_program(invocation: Invocation) -> Result<ProcessResult> {

@@ -366,21 +366,6 @@ async fn script_that_treats_unknown_actions_as_off_is_not_asked_for_metadata() {
     assert_eq!(read_file(&site, "told"), "");
 }
 
-/// The fence-agents library exits with 0 if a node went off and does not come on again, as with a dead power supply.
-#[tokio::test]
-async fn reboot_is_confirmed_if_the_node_stays_off() {
-    // A node that the device reports as off is fenced, even if it fails to power on again (R-PAIR-1).
-    let script = "case $action in reboot) echo '2026-03-01 02:11:09,481 ERROR: Timed out waiting to power ON' >&2;;
-                  status) code=$(cat $SITE/status);; esac";
-    let (site, device) = logging_agent("<parameter name='power_timeout'/>", POWER_ACTIONS, script, &[]);
-    let device = with_metadata(device).await;
-    std::fs::write(site.path().join("status"), "2").unwrap();
-    let message = run(&device, FenceTask::Reboot, "b", LONG_TIMEOUT).await.unwrap();
-    assert!(message.starts_with("the device reports that the node is off"), "{message}");
-    std::fs::write(site.path().join("status"), "0").unwrap();
-    assert!(run(&device, FenceTask::Reboot, "b", SHORT_TIMEOUT).await.is_err());
-}
-
 #[tokio::test]
 async fn agent_that_hangs_after_powering_off_is_confirmed_on_retry() {
     let script = "case $action in off | reboot) touch $SITE/off; sleep 1000;; status) code=$([ -e $SITE/off ] && echo 2 || echo 0);; esac";
@@ -537,7 +522,8 @@ async fn a_reboot_without_inner_timeouts_is_confirmed_when_the_node_stays_off() 
     assert!(message.contains("the node is off"), "{message}");
 }
 
-/// Harm: `fence_pve` logs an error for an unrelated host, and the dead node is reset again and again without a failover.
+/// Harm: the dead node is reset again and again without a failover, because the agent has logged an error for an unrelated host,
+/// or could not switch the node on again.
 #[tokio::test]
 async fn errors_that_a_library_agent_logs_do_not_undo_its_success() {
     let script = "echo 'ERROR:root:Failed: Unable to get status of another host' >&2";
