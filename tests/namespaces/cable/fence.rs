@@ -95,7 +95,7 @@ fn isolated_owner_is_fenced_before_its_service_moves() {
 #[ignore = "needs root: ./run test"]
 fn frozen_node_is_fenced_at_once_and_its_return_cancels_the_command() {
     for (frozen, other) in [("a", "b"), ("b", "a")] {
-        let mut testbed = start_pair_with("timeout fence 3600\n");
+        let testbed = start_pair_with("timeout fence 3600\n");
         testbed.cluster.lab.freeze(frozen).unwrap();
         assert_eq!(wait_for_fence_action(&testbed, other), "reboot");
 
@@ -106,7 +106,7 @@ fn frozen_node_is_fenced_at_once_and_its_return_cancels_the_command() {
         }
         let lock = std::fs::File::open(switch_file(&testbed, other, "lock")).unwrap();
         let has_ended = || lock.try_lock().ok();
-        assert!(wait_until(TIMEOUT, ms(20), has_ended).is_some(), "the agent is still running");
+        assert!(wait_until(TIMEOUT, Duration::from_millis(20), has_ended).is_some(), "the agent is still running");
     }
 }
 

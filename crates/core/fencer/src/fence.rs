@@ -136,6 +136,11 @@ impl Fence {
         self.time_slots = self.time_slots.or_else(compute);
     }
 
+    /// Forgets the time slots, so that [`Fence::set_time_slots`] computes them again.
+    pub fn clear_time_slots(&mut self) {
+        self.time_slots = None;
+    }
+
     /// Records whether the devices have reported the target as off since its last heartbeat (R-PAIR-2).
     pub fn set_target_off(&mut self, is_off: bool) {
         self.is_target_off = is_off;

@@ -114,7 +114,7 @@ impl Fencing {
         let is_needed = is_manual || blocks_failover(cluster, node);
         let limited = self.rate_limited_until(now, node).filter(|_| !is_needed);
         let takes_turns = !is_manual && !cluster.has_majority_leases();
-        let yields_until = takes_turns.then(|| end_of_skipped_turns(cluster, resources, lease, now, node)).flatten();
+        let yields_until = takes_turns.then(|| end_of_skipped_turns(cluster, resources, lease, node)).flatten();
         if let (Some(until), Some(target)) = (limited.max(yields_until), self.fences.get_mut(node)) {
             target.fence.postpone_until(until);
         }

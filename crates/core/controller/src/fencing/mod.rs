@@ -52,6 +52,9 @@ pub(crate) struct FenceTarget {
     /// The time until which the newest command to switch the node off may take effect.
     #[serde(default)]
     times_out_at: Timestamp,
+    /// The time of the node's last packet when the turns were computed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    heard_at: Option<Timestamp>,
 }
 
 /// A `hearth fence test` request that is waiting for device checks.
@@ -221,6 +224,7 @@ impl Fencing {
                 incarnation: None,
                 last_command: None,
                 times_out_at: now,
+                heard_at: None,
             };
             self.fences.insert(node.clone(), target);
         }
@@ -312,6 +316,9 @@ impl Fencing {
         // already off.
         let takes_turns = !self.manual_requests.contains_key(peer) && !self.is_waiting_to_start_alone(cluster, lease);
         if let Some(target) = self.fences.get_mut(peer).filter(|_| takes_turns) {
+            if std::mem::replace(&mut target.heard_at, cluster.last_heard_at(peer)) != target.heard_at {
+                target.fence.clear_time_slots();
+            }
             target.fence.set_time_slots(|| fencing_time_slots(cluster, lease, &self.probes, now, peer));
         }
 

@@ -106,6 +106,10 @@ pub(super) fn fencing_time_slots(
     // The slots count from the last two-way contact. Both nodes compute nearly the same time for it, however late they
     // notice the loss.
     let contact = last_two_way_contact(cluster, peer);
+    // The peer was back for a moment. If it has received a response, it counts its turns from then.
+    let returned_at =
+        cluster.last_heard_at(peer).filter(|at| contact.is_some_and(|contact| at.since(contact) > deadtime));
+    let is_origin_shared = contact.is_some() && returned_at.is_none();
     let was_listening = probes
         .listening_since
         .zip(contact)
@@ -118,39 +122,27 @@ pub(super) fn fencing_time_slots(
     let is_target = heartbeat.and_then(|it| it.fence_targets.as_ref()).is_some_and(|nodes| nodes.contains(local));
 
     Some(FenceTimeSlots::new(TimeSlotInputs {
-        origin: contact.map_or(now, |at| at + deadtime),
+        origin: returned_at.or(contact).map_or(now, |at| at + deadtime),
         local_slot_length,
         peer_slot_length,
         has_first_slot,
-        skips_slot: yields || !is_connected || is_target || contact.is_none() || is_order_in_doubt(cluster, peer),
+        skips_slot: yields || !is_connected || is_target || !is_origin_shared || is_order_in_doubt(cluster, peer),
         borrows_slot: !has_first_slot && can_borrow && Some(probes.proven_at) > contact,
         start_window: cluster.longest_lease(peer) + settings.fencing.retry_window,
     }))
 }
 
-/// Returns the time at which both nodes have had one turn to fence, if the lost peer may fence outside the turns that this node
-/// computes (R-PAIR-2).
+/// Returns the time at which both nodes have had one turn, if the lost peer may be fencing this node for a failed resource. Such a
+/// fence waits for no turn (R-PAIR-2).
 pub(super) fn end_of_skipped_turns(
     cluster: &Cluster,
     resources: &Resources,
     lease: &Lease,
-    now: Timestamp,
     peer: &NodeName,
 ) -> Option<Timestamp> {
-    let (local_length, peer_length) =
-        slot_lengths(cluster, lease, peer).filter(|_| !cluster.members().is_alive(peer))?;
-    let (contact, heard_at) = (last_two_way_contact(cluster, peer)?, cluster.members().peer(peer)?.last_received_at);
-    let deadtime = cluster.longest_deadtime(peer);
-
-    let origin = if heard_at.since(contact) > deadtime && now.since(heard_at) >= cluster.config().cluster.timing.lease()
-    {
-        // The peer was back for a moment. If it has received a response, it counts its turns from then.
-        heard_at + deadtime
-    } else {
-        // A fence for a failure does not wait for a turn.
-        resources.executor().awaits_fence().then_some(contact + deadtime)?
-    };
-    Some(origin + local_length + peer_length)
+    let is_due = resources.executor().awaits_fence() && !cluster.members().is_alive(peer);
+    let (local_length, peer_length) = slot_lengths(cluster, lease, peer).filter(|_| is_due)?;
+    Some(last_two_way_contact(cluster, peer)? + cluster.longest_deadtime(peer) + local_length + peer_length)
 }
 
 fn last_two_way_contact(cluster: &Cluster, peer: &NodeName) -> Option<Timestamp> {

@@ -121,3 +121,14 @@ fn a_cancelled_reboot_is_completed() {
         played.text
     );
 }
+
+/// Harm: after a one-way fault, the service waits for several turns although the device reports the owner as off.
+#[test]
+fn an_owner_that_is_off_is_fenced_at_once_after_a_one_way_fault() {
+    let mut world = start_pair(0, SwitchMode::Fails, false);
+    (0..2).for_each(|link| world.act(&Act::Cut { from: B, to: A, link }));
+    world.run(ms(2000));
+    [Act::Switch(A, SwitchMode::Works), Act::PowerOff(A)].iter().for_each(|act| world.act(act));
+    world.run(ms(2000));
+    assert_eq!(world.site.running_on(&"/srv".into()), [B]);
+}
