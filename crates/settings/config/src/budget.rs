@@ -157,11 +157,8 @@ fn fencing_delay_with(cluster: &ClusterConfig, pill_time: Duration) -> (Duration
     if !fencing.is_configured() || cluster.nodes.len() != 2 {
         return (fence, 1);
     }
-    let peer_turn = pairs()
-        .map(|(fencing_node, target)| fencing.turn_length(fencing_node, target, pill_time))
-        .max()
-        .unwrap_or_default();
-    (peer_turn.saturating_add(fence), 2)
+    // The peer's turn is as long as its own attempt (R-PAIR-2).
+    (fence.saturating_mul(2), 2)
 }
 
 /// Returns the longest failover time with fencing. It is the sum of the deadtime, the time slot in which the peer may

@@ -115,7 +115,7 @@ impl AvailabilityChecker {
             // The survivor of a fenced pair may have to wait out the head start of the node that is down.
             let head_start_of = |node: &usize| {
                 let settings = &site.hosts[*node].config.cluster;
-                settings.fencing.turn_length(&settings.local, &site.layout.names[*candidate], Duration::ZERO)
+                settings.fencing.worst_case_time(&settings.local, &site.layout.names[*candidate], Duration::ZERO)
             };
             let head_start = down.first().filter(|_| site.is_pair()).map_or(Duration::ZERO, head_start_of);
             let placement_time = PLACEMENT_BATCH.1 * (groups.len() / PLACEMENT_BATCH.0) as u32;

@@ -148,7 +148,9 @@ impl Fencing {
             // device. The incarnation that was recorded for the first command is therefore kept.
             let continues_level = target.fence.is_partly_confirmed();
             target.fence.on_command_issued(now, id);
-            (target.applied_at_command, target.times_out_at) = (applied, now + timeout);
+            target.applied_at_command = applied;
+            // The margin allows for the start of the program, as in a turn.
+            target.times_out_at = now + timeout + cluster.config().cluster.timing.deadtime;
             target.incarnation = incarnation.or(target.incarnation.filter(|_| continues_level));
             target.last_command = Some(FenceCommand { task, device: device.name.clone(), level });
         }

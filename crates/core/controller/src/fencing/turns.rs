@@ -68,24 +68,33 @@ pub(crate) fn turn_attribute(cluster: &Cluster, state: &ClusterState) -> Option<
         .then(|| if has_claim() { CLAIM } else { "second" }.to_owned())
 }
 
-/// Returns whether `local` has the first turn, and whether that turn can be borrowed. Both nodes get the same order from the same
-/// state.
-///
-/// The backup node goes first if it can, because the clients of a hung owner are waiting, and those of a healthy one are not.
-fn turn_order(state: &ClusterState, local: &NodeName, peer: &NodeName) -> (bool, bool) {
-    let rank = |node| (state.resources_active_on(node).count(), std::cmp::Reverse(node));
-    let (owner, backup) = if rank(local) > rank(peer) { (local, peer) } else { (peer, local) };
-    let can_borrow = [local, peer].iter().all(|node| state.attribute(node, TURN_ATTRIBUTE).is_some());
-    let has_claim = can_borrow && state.attribute(backup, TURN_ATTRIBUTE) == Some(CLAIM);
-    (local == if has_claim { backup } else { owner }, can_borrow)
+/// The order of the turns. Both nodes derive the same one from the same cluster state.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct TurnOrder {
+    is_local_first: bool,
+    /// True if the second node may borrow the first turn.
+    can_borrow: bool,
+    /// True if the first node runs nothing. Only then does it get a retry window, for which no client would have to wait.
+    is_first_idle: bool,
+}
+
+/// Returns the order of the turns. The backup node goes first if it can, because the clients of a hung owner are waiting, and
+/// those of a healthy one are not.
+fn turn_order(state: Option<&ClusterState>, local: &NodeName, peer: &NodeName) -> TurnOrder {
+    let weight = |node| state.map_or(0, |state| state.resources_active_on(node).count());
+    let attribute = |node| state?.attribute(node, TURN_ATTRIBUTE);
+    let (owner, backup) = if (weight(local), peer) > (weight(peer), local) { (local, peer) } else { (peer, local) };
+    let can_borrow = attribute(local).and(attribute(peer)).is_some();
+    let first = if can_borrow && attribute(backup) == Some(CLAIM) { backup } else { owner };
+    TurnOrder { is_local_first: first == local, can_borrow, is_first_idle: weight(first) == 0 }
 }
 
 /// Returns true if the peer may have applied entries that this node has only accepted, and that change the order of the turns.
 fn is_order_in_doubt(cluster: &Cluster, peer: &NodeName) -> bool {
     let Some(state) = cluster.cluster_state() else { return false };
-    let (order, mut next) = (turn_order(state, cluster.local(), peer), state.clone());
+    let (order, mut next) = (turn_order(Some(state), cluster.local(), peer), state.clone());
     cluster.replica().undecided_entries().any(|entry| {
-        next.apply(next.applied.next(), entry).is_ok() && turn_order(&next, cluster.local(), peer) != order
+        next.apply(next.applied.next(), entry).is_ok() && turn_order(Some(&next), cluster.local(), peer) != order
     })
 }
 
@@ -98,10 +107,12 @@ pub(super) fn fencing_time_slots(
     now: Timestamp,
     peer: &NodeName,
 ) -> Option<FenceTimeSlots> {
-    let (local_slot_length, peer_slot_length) = slot_lengths(cluster, lease, peer)?;
+    let (local_length, peer_length) = slot_lengths(cluster, lease, peer)?;
     let (settings, local, deadtime) = (&cluster.config().cluster, cluster.local(), cluster.longest_deadtime(peer));
-    let (has_first_slot, can_borrow) =
-        cluster.cluster_state().map_or((local < peer, false), |state| turn_order(state, local, peer));
+    let TurnOrder { is_local_first: has_first_slot, can_borrow, is_first_idle } =
+        turn_order(cluster.cluster_state(), local, peer);
+    let retry_window =
+        |is_first: bool| if is_first && !is_first_idle { Duration::ZERO } else { settings.fencing.retry_window };
 
     // The slots count from the last two-way contact. Both nodes compute nearly the same time for it, however late they
     // notice the loss.
@@ -123,12 +134,12 @@ pub(super) fn fencing_time_slots(
 
     Some(FenceTimeSlots::new(TimeSlotInputs {
         origin: returned_at.or(contact).map_or(now, |at| at + deadtime),
-        local_slot_length,
-        peer_slot_length,
+        local_slot_length: local_length + retry_window(has_first_slot),
+        peer_slot_length: peer_length + retry_window(!has_first_slot),
         has_first_slot,
         skips_slot: yields || !is_connected || is_target || !is_origin_shared || is_order_in_doubt(cluster, peer),
         borrows_slot: !has_first_slot && can_borrow && Some(probes.proven_at) > contact,
-        start_window: cluster.longest_lease(peer) + settings.fencing.retry_window,
+        start_window: cluster.longest_lease(peer) + retry_window(has_first_slot),
     }))
 }
 
@@ -142,7 +153,8 @@ pub(super) fn end_of_skipped_turns(
 ) -> Option<Timestamp> {
     let is_due = resources.executor().awaits_fence() && !cluster.members().is_alive(peer);
     let (local_length, peer_length) = slot_lengths(cluster, lease, peer).filter(|_| is_due)?;
-    Some(last_two_way_contact(cluster, peer)? + cluster.longest_deadtime(peer) + local_length + peer_length)
+    let period = local_length + peer_length + cluster.config().cluster.fencing.retry_window;
+    Some(last_two_way_contact(cluster, peer)? + cluster.longest_deadtime(peer) + period)
 }
 
 fn last_two_way_contact(cluster: &Cluster, peer: &NodeName) -> Option<Timestamp> {
@@ -150,14 +162,14 @@ fn last_two_way_contact(cluster: &Cluster, peer: &NodeName) -> Option<Timestamp>
     Some(view.last_received_at.min(view.received_by_peer_at)).filter(|at| *at > Timestamp::ZERO)
 }
 
-/// Returns the lengths of this node's time slot and of the peer's, or `None` if the peer has no fence device for this node.
+/// Returns the lengths of this node's time slot and of the peer's without their retry windows, or `None` if the peer has no fence device for this node.
 fn slot_lengths(cluster: &Cluster, lease: &Lease, peer: &NodeName) -> Option<(Duration, Duration)> {
     let (fencing, local) = (&cluster.config().cluster.fencing, cluster.local());
     let pill_delay = lease.watchdog().pill_proof_delay(cluster);
-    let local_time = fencing.turn_length(local, peer, pill_delay);
+    let local_time = fencing.worst_case_time(local, peer, pill_delay);
     let peer_time = match cluster.peer_may_have_own_fence_devices(peer) {
         true => local_time,
-        false => Some(fencing.turn_length(peer, local, pill_delay)).filter(|time| !time.is_zero())?,
+        false => Some(fencing.worst_case_time(peer, local, pill_delay)).filter(|time| !time.is_zero())?,
     };
 
     // Both nodes use the longer deadtime. If each used its own, their time slots could overlap and they could switch

@@ -58,7 +58,7 @@ fn describe_fencing_differences(config: &Config) -> Vec<(&'static str, String, &
         return Vec::new();
     }
 
-    let turn = |user, target| fencing.turn_length(user, target, Duration::ZERO) + cluster.timing.deadtime;
+    let turn = |user, target| fencing.worst_case_time(user, target, Duration::ZERO) + cluster.timing.deadtime;
     let longest_turn = format_duration(turn(first, second).max(turn(second, first)));
     vec![
         (

@@ -147,13 +147,6 @@ impl Fencing {
         times.fold(Duration::ZERO, Duration::saturating_add)
     }
 
-    /// Returns the length of the turn in which `user` may fence while `target` holds back, without the margin of one `deadtime`.
-    /// An attempt that begins at the end of the retry window still ends within the turn (R-PAIR-2).
-    pub fn turn_length(&self, user: &NodeName, target: &NodeName, pill_time: Duration) -> Duration {
-        let attempt = self.worst_case_time(user, target, pill_time);
-        if attempt.is_zero() { attempt } else { attempt.saturating_add(self.retry_window) }
-    }
-
     /// Returns true if the devices that `user` tries first can all report whether `target` is off.
     pub(crate) fn can_query_power(&self, user: &NodeName, target: &NodeName) -> bool {
         let reports_power = |position: &usize| self.devices.get(*position).is_some_and(FenceDevice::can_report_power);

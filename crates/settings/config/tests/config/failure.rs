@@ -104,7 +104,7 @@ fn crm_syntax_sets_failure_options() {
 /// Harm: a slow fence device is killed repeatedly, a default overrides a configured timeout, or a command outlives its turn.
 #[test]
 fn fence_device_gets_the_configured_timeout_or_a_sufficient_default() {
-    // Returns, in seconds: the timeout of a command, the turn, and the total that `hearth check` reports.
+    // Returns, in seconds: the timeout of a command, the turn with its retry window, and the total that `hearth check` reports.
     let times = |options: &str, crm: Option<&str>, advised: Option<u64>| {
         let parsed = parse_files(&format!("stonith_host * fence_bmc pcmk_host_list=alpha,beta {options}\n"), crm);
         let mut cluster = parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics)).cluster;
@@ -112,19 +112,19 @@ fn fence_device_gets_the_configured_timeout_or_a_sufficient_default() {
         cluster.fencing.recommended_timeouts.extend(advised.map(|timeouts| ("fence_bmc".to_owned(), timeouts)));
         let fencing = &cluster.fencing;
         let limit = fencing.timeout_for(&fencing.devices[0], hearth_types::FenceTask::Reboot);
-        let turn = fencing.turn_length(&"alpha".into(), &"beta".into(), Duration::ZERO);
+        let turn = fencing.worst_case_time(&"alpha".into(), &"beta".into(), Duration::ZERO) + fencing.retry_window;
         [limit, turn, hearth_config::fencing_delay(&cluster).0].map(|time| time.as_secs())
     };
 
-    assert_eq!(times("", None, None), [60, 80, 140]);
-    assert_eq!(times("", None, Some(45)), [60, 80, 140]);
-    assert_eq!(times("", None, Some(160)), [160, 180, 340]);
-    assert_eq!(times("pcmk_reboot_timeout=9", None, Some(160)), [9, 29, 38]);
+    assert_eq!(times("", None, None), [60, 80, 120]);
+    assert_eq!(times("", None, Some(45)), [60, 80, 120]);
+    assert_eq!(times("", None, Some(160)), [160, 180, 320]);
+    assert_eq!(times("pcmk_reboot_timeout=9", None, Some(160)), [9, 29, 18]);
     assert_eq!(times("\ntimeout fence 20", None, Some(160)), [20, 20, 40]);
-    assert_eq!(times("", Some("property stonith-timeout=7s\n"), Some(160)), [7, 27, 34]);
-    assert_eq!(times("pcmk_reboot_timeout=480", Some("property stonith-timeout=300s\n"), None), [480, 500, 980]);
-    assert_eq!(times("pcmk_delay_base=alpha:0;beta:8s pcmk_delay_max=5", None, None), [60, 80, 140]);
-    assert_eq!(times("", Some("property priority-fencing-delay=30\n"), None), [60, 80, 140]);
+    assert_eq!(times("", Some("property stonith-timeout=7s\n"), Some(160)), [7, 27, 14]);
+    assert_eq!(times("pcmk_reboot_timeout=480", Some("property stonith-timeout=300s\n"), None), [480, 500, 960]);
+    assert_eq!(times("pcmk_delay_base=alpha:0;beta:8s pcmk_delay_max=5", None, None), [60, 80, 120]);
+    assert_eq!(times("", Some("property priority-fencing-delay=30\n"), None), [60, 80, 120]);
     assert_eq!(times("\nmax_outage 50s", None, Some(160)), [20, 20, 40]);
 }
 

@@ -76,7 +76,7 @@ fn the_return_of_the_peer_cancels_the_command() {
             status.summary
         );
     }
-    world.run(ms(31_000));
+    world.run(ms(32_000));
     assert_eq!(hearth_sim::check::health_problem(&world.site), None);
 }
 
