@@ -443,18 +443,15 @@ impl Executor {
         let is_idle = resource.op.is_none();
         let is_running = resource.state == ResourcePhase::Running;
         let times = [
-            (
-                Some(resource.retry_at).filter(|_| is_idle && resource.state != ResourcePhase::Running),
-                ExecutorTimer::Retry,
-            ),
-            (Some(resource.stop_retry_at).filter(|_| is_idle && resource.is_active()), ExecutorTimer::Retry),
+            ((is_idle && resource.state != ResourcePhase::Running).then_some(resource.retry_at), ExecutorTimer::Retry),
+            ((is_idle && resource.is_active()).then_some(resource.stop_retry_at), ExecutorTimer::Retry),
             (
                 resource
                     .monitor_at
                     .filter(|_| is_idle && matches!(resource.state, ResourcePhase::Running | ResourcePhase::Stopped)),
                 ExecutorTimer::Monitor,
             ),
-            (Some(self.revision_ends_at).filter(|_| self.awaits_revision(resource)), ExecutorTimer::Retry),
+            (self.awaits_revision(resource).then_some(self.revision_ends_at), ExecutorTimer::Retry),
             (resource.op.as_ref().and_then(|op| op.delay?.delayed_at), ExecutorTimer::Retry),
             (resource.announce_at.filter(|_| is_running), ExecutorTimer::Announce),
         ];

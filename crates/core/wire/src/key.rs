@@ -79,7 +79,7 @@ impl KeyState {
                 // that is derived from the same secret.
                 let mac: Hmac<Sha256> = keyed_mac(key, &length, name)?;
                 let mut derived_key = Box::new([0; 64]);
-                for (half, label) in derived_key.chunks_exact_mut(32).zip([b"aes-siv 1", b"aes-siv 2"]) {
+                for (half, label) in derived_key.as_chunks_mut::<32>().0.iter_mut().zip([b"aes-siv 1", b"aes-siv 2"]) {
                     half.copy_from_slice(&mac.clone().chain_update(label).finalize().into_bytes());
                 }
                 KeyState::AesSiv(derived_key)

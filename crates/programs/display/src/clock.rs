@@ -3,14 +3,14 @@
 use anyhow::anyhow;
 use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
-use jiff::{Span, Timestamp, Zoned};
+use jiff::{Span, Timestamp, ZonedDateTime};
 
 /// Converts a wall time in milliseconds since 1970 to local time. A value that is out of range is clamped.
-pub fn local_time(wall_ms: u64, zone: &TimeZone) -> Zoned {
+pub fn local_time(wall_ms: u64, zone: &TimeZone) -> ZonedDateTime {
     let millis = i64::try_from(wall_ms).unwrap_or(i64::MAX);
     // Leave a margin of one day, because a zone east of Greenwich adds its offset to the latest timestamp.
     let max_millis = Timestamp::MAX.as_millisecond() - 86_400_000;
-    Timestamp::from_millisecond(millis.min(max_millis)).unwrap_or(Timestamp::UNIX_EPOCH).to_zoned(zone.clone())
+    Timestamp::from_millisecond(millis.min(max_millis)).unwrap_or(Timestamp::UNIX_EPOCH).to_zoned_datetime(zone.clone())
 }
 
 /// Formats a wall time as `crm status` does: `Sat Nov 21 00:41:50 2026`.
@@ -51,9 +51,9 @@ pub fn format_duration_ms(milliseconds: u64) -> String {
 
 /// Parses the value of `--since` into milliseconds since 1970. The value is a duration before `now`, `today`, `yesterday`, a
 /// date with an optional time, or a time of day, which means its latest occurrence that is not after `now`.
-pub fn parse_since(text: &str, now: &Zoned) -> anyhow::Result<u64> {
+pub fn parse_since(text: &str, now: &ZonedDateTime) -> anyhow::Result<u64> {
     let text = text.trim();
-    let epoch_millis = |at: &Zoned| u64::try_from(at.timestamp().as_millisecond()).unwrap_or(0);
+    let epoch_millis = |at: &ZonedDateTime| u64::try_from(at.timestamp().as_millisecond()).unwrap_or(0);
 
     // A time such as 18:52:29 would also parse as a duration, so text with a colon is excluded.
     if let Some(span) = text.parse::<Span>().ok().filter(|_| !text.contains(':')) {
@@ -65,7 +65,7 @@ pub fn parse_since(text: &str, now: &Zoned) -> anyhow::Result<u64> {
         _ => {}
     }
 
-    let to_zoned = |at: DateTime| at.to_zoned(now.time_zone().clone());
+    let to_zoned = |at: DateTime| at.to_zoned_datetime(now.time_zone().clone());
     if let Ok(at) = text.parse::<DateTime>() {
         return Ok(epoch_millis(&to_zoned(at)?));
     }
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn since_accepts_durations_times_and_dates() {
-        let now: Zoned = "2026-11-21T12:00:00[UTC]".parse().unwrap();
+        let now: ZonedDateTime = "2026-11-21T12:00:00[UTC]".parse().unwrap();
         let epoch_millis = |text: &str| u64::try_from(text.parse::<Timestamp>().unwrap().as_millisecond()).unwrap();
         assert_eq!(parse_since("10m", &now).unwrap(), epoch_millis("2026-11-21T11:50:00Z"));
         assert_eq!(parse_since("2h 30m", &now).unwrap(), epoch_millis("2026-11-21T09:30:00Z"));

@@ -73,7 +73,7 @@ pub(crate) fn read_crm_file(path: &Path) -> Result<CrmFile, CliError> {
 /// Parses the text of a file. Prints its errors on stderr, and keeps the valid definitions.
 pub(crate) fn parse_crm_file(name: String, text: &str) -> Result<CrmFile, CliError> {
     let (mut model, diagnostics) = parse(text);
-    let now = jiff::Zoned::now();
+    let now = jiff::ZonedDateTime::now();
     model.resolve_date_rules(now.timestamp().as_second(), i64::from(now.offset().seconds()));
 
     let source =

@@ -12,7 +12,7 @@ use hearth_display::timeline::{DetailFilter, TimelineRenderer};
 use hearth_display::{OutputStyle, Page, Tone, clock};
 use hearth_runtime::director::director_views;
 use hearth_types::lookup::{NameMatch, closest_matches};
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
@@ -45,10 +45,12 @@ pub(crate) struct TimelineOptions {
 pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let since_ms = match &options.since {
         None => 0,
-        Some(text) => clock::parse_since(text, &Zoned::now().with_time_zone(style.zone.clone())).map_err(|reason| {
-            CliError::new(Exit::Usage, format!("--since: {reason:#}"))
-                .help("write 10m, 2h 30m, today, yesterday, 14:05, 2026-11-21 or 2026-11-21T14:05")
-        })?,
+        Some(text) => {
+            clock::parse_since(text, &ZonedDateTime::now().with_time_zone(style.zone.clone())).map_err(|reason| {
+                CliError::new(Exit::Usage, format!("--since: {reason:#}"))
+                    .help("write 10m, 2h 30m, today, yesterday, 14:05, 2026-11-21 or 2026-11-21T14:05")
+            })?
+        }
     };
 
     let hides_detail = !options.verbose && !options.json;

@@ -39,7 +39,7 @@ pub(crate) fn run(bytes: &[u8]) {
     };
     let mut fencers = [DiskFencer::new(names[0].clone(), [2; 16]), DiskFencer::new(names[1].clone(), [3; 16])];
 
-    for (step, change) in bytes.chunks_exact(3).enumerate() {
+    for (step, change) in bytes.as_chunks::<3>().0.iter().enumerate() {
         let at = usize::from(u16::from_be_bytes([change[0], change[1]]));
         // Only the first 512 bytes of a sector carry data.
         let at = at / 512 % (disk.0.len() / SECTOR_SIZE) * SECTOR_SIZE + at % 512;

@@ -69,7 +69,8 @@ impl AddressProbe {
     /// Forgets the replies, and returns their senders.
     pub(super) fn take_responders(&mut self) -> BTreeSet<String> {
         let is_current = self.last_reply.take().is_some_and(|(at, _)| self.last_probe_at.since(at) < MAX_REPLY_AGE);
-        Some(std::mem::take(&mut self.responders)).filter(|_| is_current).unwrap_or_default()
+        let responders = std::mem::take(&mut self.responders);
+        if is_current { responders } else { Default::default() }
     }
 }
 

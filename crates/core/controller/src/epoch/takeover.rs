@@ -88,7 +88,7 @@ impl EpochState {
                     // A node must be able to reboot while the operator is working on its peer.
                     let is_in_doubt = blocked_resources.is_some() && !was_taken_out_of_service(cx.cluster, &peer);
                     let doubt = self.unknown_use_entry(cx.cluster, lease, &peer, false).filter(|_| is_in_doubt);
-                    resume_alone(&mut cx.shared(), lease, Some(reason).filter(|_| kind != PermitKind::Unfenced));
+                    resume_alone(&mut cx.shared(), lease, (kind != PermitKind::Unfenced).then_some(reason));
                     return doubt.map(|entry| cx.cluster.propose(entry)).is_some();
                 }
                 self.wait_condition = blocked_resources

@@ -46,7 +46,7 @@ pub(crate) struct FenceAttempt {
 impl FenceAttempt {
     /// Returns the time of the result, if it confirmed that the node was off.
     pub(crate) fn fenced_at(&self) -> Option<Timestamp> {
-        Some(self.finished_at).filter(|_| self.confirmed_off)
+        self.confirmed_off.then_some(self.finished_at)
     }
 
     /// Returns the attempt as the status shows it. The device `null` never counts as having fenced a node.

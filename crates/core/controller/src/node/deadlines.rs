@@ -56,7 +56,7 @@ impl Node {
         let without_dc = !self.cluster.replica().has_dc() && !self.cluster.replica().is_learner();
         let is_electing = self.cluster.is_majority_mode() && self.agreement.without_dc_since().is_some();
         let is_log_busy = self.cluster.replica().has_undecided_entries() || without_dc || is_electing;
-        earliest.add_evaluation(Some(self.agreement.next_tick_at()).filter(|_| is_log_busy), TimerKind::Log);
+        earliest.add_evaluation(is_log_busy.then(|| self.agreement.next_tick_at()), TimerKind::Log);
         for channel in self.agreement.channels().values() {
             earliest.add_evaluation(channel.next_deadline(), TimerKind::Log);
         }

@@ -143,8 +143,8 @@ fn a_disk_image_from_an_earlier_release_is_decoded() {
         let (offset, hex) = line.split_once(' ').unwrap();
         let offset: usize = offset.parse().unwrap();
         let digits: Vec<u8> = hex.chars().map(|digit| digit.to_digit(16).unwrap() as u8).collect();
-        for (byte, pair) in disk.0[offset..].iter_mut().zip(digits.chunks_exact(2)) {
-            *byte = pair[0] << 4 | pair[1];
+        for (byte, [high, low]) in disk.0[offset..].iter_mut().zip(digits.as_chunks().0) {
+            *byte = high << 4 | low;
         }
     }
 

@@ -103,7 +103,7 @@ pub(crate) fn set_maintenance(
     options: &MaintenanceOptions,
     style: &OutputStyle,
 ) -> Result<Exit, CliError> {
-    let now = jiff::Zoned::now().with_time_zone(style.zone.clone());
+    let now = jiff::ZonedDateTime::now().with_time_zone(style.zone.clone());
     let request = Request::Maintenance {
         on: options.switch.eq_ignore_ascii_case("on"),
         name: options.name.clone().filter(|name| !name.eq_ignore_ascii_case("all")),

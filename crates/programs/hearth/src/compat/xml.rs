@@ -98,5 +98,5 @@ pub(super) fn bool_text(value: bool) -> &'static str {
 /// Formats milliseconds since the Unix epoch as ctime(3) does, in local time.
 pub(super) fn format_time(wall_ms: u64) -> String {
     let timestamp = Timestamp::from_millisecond(i64::try_from(wall_ms).unwrap_or(i64::MAX)).unwrap_or(Timestamp::MAX);
-    timestamp.to_zoned(TimeZone::system()).strftime("%a %b %e %H:%M:%S %Y").to_string()
+    timestamp.to_zoned_datetime(TimeZone::system()).strftime("%a %b %e %H:%M:%S %Y").to_string()
 }

@@ -1,7 +1,7 @@
 //! The time of day during which a drill may interrupt clients.
 
 use anyhow::{Context, anyhow};
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use jiff::civil::Time;
 use std::fmt;
 
@@ -25,7 +25,7 @@ impl TimeWindow {
     }
 
     pub(crate) fn is_open(self) -> bool {
-        self.contains(Zoned::now().time())
+        self.contains(ZonedDateTime::now().time())
     }
 
     fn contains(self, now: Time) -> bool {

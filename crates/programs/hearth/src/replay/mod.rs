@@ -117,7 +117,7 @@ impl StopPoint {
         }
 
         let current = clock::local_time(replay.wall_ms(replay.now()), &style.zone);
-        let in_zone = |civil: DateTime| civil.to_zoned(style.zone.clone());
+        let in_zone = |civil: DateTime| civil.to_zoned_datetime(style.zone.clone());
         let moment = if let Ok(moment) = text.parse::<DateTime>() {
             in_zone(moment)?
         } else {

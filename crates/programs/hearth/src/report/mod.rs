@@ -67,7 +67,8 @@ pub(crate) fn run(socket: &Path, options: &ReportOptions) -> Result<Exit, CliErr
     let report = archive.mask_and_pack();
 
     let default_name = || {
-        let timestamp = jiff::Timestamp::now().to_zoned(style.zone.clone()).strftime("%Y%m%d-%H%M%S").to_string();
+        let timestamp =
+            jiff::Timestamp::now().to_zoned_datetime(style.zone.clone()).strftime("%Y%m%d-%H%M%S").to_string();
         format!("hearth-{}-{timestamp}.tar", node.trim()).into()
     };
     let file = options.file.clone().unwrap_or_else(default_name);

@@ -23,7 +23,7 @@ pub(super) fn write_on_all_nodes(
     run: ScriptRunner,
 ) -> Result<Vec<String>, CliError> {
     // Never overwrite an earlier backup, because it may be the operator's only copy of the old files.
-    let backup_dir = jiff::Zoned::now().strftime("old-%Y%m%d-%H%M%S").to_string();
+    let backup_dir = jiff::ZonedDateTime::now().strftime("old-%Y%m%d-%H%M%S").to_string();
     let script = format!(
         "set -e\numask 022\nmkdir -p {CONFIG_DIR}\ncd {CONFIG_DIR}\nmkdir -m 700 {backup_dir}\n\
          for file in {CLUSTER_FILE_NAMES}; do [ ! -e $file ] || mv $file {backup_dir}/; done\n{script}"

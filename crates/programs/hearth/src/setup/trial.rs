@@ -25,7 +25,7 @@ pub(super) fn check_on_nodes(
     let mut outputs = Vec::new();
     for node in nodes {
         // One node is enough to find out whether the address is in use.
-        let address = Some(address).filter(|_| outputs.is_empty());
+        let address = outputs.is_empty().then_some(address);
         outputs.push((node.name.as_str(), node.host.run_script(&trial_script(files, address))?));
     }
     files.notes.extend(evaluate_outputs(&outputs, address)?);

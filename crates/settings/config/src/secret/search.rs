@@ -250,7 +250,7 @@ pub(super) fn encoded_forms(secret: &str) -> Vec<String> {
     // The secret may be part of a longer text, as in HTTP Basic authentication, which gives three alignments.
     let base64 = [0, 2, 4].map(|skipped| {
         let digit = |six: &[u8]| char::from(DIGITS[six.iter().fold(0, |sum, bit| sum * 2 + usize::from(*bit))]);
-        bits[skipped..].chunks_exact(6).map(digit).collect()
+        bits[skipped..].as_chunks::<6>().0.iter().map(|bits| digit(bits)).collect()
     });
     [hex.to_ascii_uppercase(), hex].into_iter().chain(base64).collect()
 }

@@ -309,7 +309,7 @@ fn parse_bound_socket(line: &str) -> Option<(u64, PathBuf)> {
     let mut inode = None;
     for field in 0..7 {
         let (value, tail) = remaining.trim_start().split_once(' ')?;
-        (inode, remaining) = (Some(value).filter(|_| field == 6), tail);
+        (inode, remaining) = ((field == 6).then_some(value), tail);
     }
 
     let path = remaining.trim_start();

@@ -257,7 +257,7 @@ fn resolve_name(name: String, is_bind_mount: bool) -> Result<MountSource> {
     } else if metadata.file_type().is_block_device() {
         SourceKind::Disk(disk::related_devices(metadata.rdev()).unwrap_or_else(|reason| {
             // Without sysfs, an exclusive open can still prove that nothing uses the disk under any name.
-            query_error = Some(reason).filter(|_| !matches!(disk::query_usage(&path), Ok(disk::DiskUsage::Free)));
+            query_error = (!matches!(disk::query_usage(&path), Ok(disk::DiskUsage::Free))).then_some(reason);
             BTreeSet::from([metadata.rdev()])
         }))
     } else if metadata.is_file() {

@@ -76,7 +76,7 @@ async fn find_agent(
     let unit = |name| unit::service_by_name(scripts, name, timeout, cancel);
     let name = match ScriptName::parse(&resource.agent) {
         ScriptName::Unit(name) => return Ok(unit(name).map_or_else(Agent::NoUnit, Agent::Unit)),
-        ScriptName::Plain(name) => Some(name).filter(|_| resource.args.is_empty() || is_primitive(resource)),
+        ScriptName::Plain(name) => (resource.args.is_empty() || is_primitive(resource)).then_some(name),
         ScriptName::Ocf { .. } => None,
     };
 

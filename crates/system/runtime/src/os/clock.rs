@@ -27,7 +27,7 @@ pub(crate) fn wall_us(at: Timestamp) -> u64 {
 /// Formats a wall time in the local time zone, for example `2026-11-21T14:05:03.250000+01:00`.
 pub(crate) fn local_time(wall_us: u64) -> String {
     let at = i64::try_from(wall_us).ok().and_then(|us| jiff::Timestamp::from_microsecond(us).ok()).unwrap_or_default();
-    at.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S.%6f%:z").to_string()
+    at.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S.%6f%:z").to_string()
 }
 
 /// Converts a CLOCK_REALTIME timestamp from the kernel to CLOCK_BOOTTIME.

@@ -140,11 +140,11 @@ impl HistoryWriter {
         let path = self.directory.join(CURRENT_FILE);
         let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
 
-        let (length, mut last) = (file.metadata()?.len(), [b'\n']);
+        let (length, mut last) = (file.metadata()?.len(), *b"\n");
         if length > 0 {
             file.read_exact_at(&mut last, length - 1)?;
         }
-        if last != [b'\n'] {
+        if last != *b"\n" {
             file.write_all(b"\n")?;
         }
         Ok((file, length))

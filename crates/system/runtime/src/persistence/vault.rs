@@ -144,7 +144,7 @@ pub(crate) fn decrypt(directory: &Path, text: String) -> Option<String> {
 fn decode_hex(digits: &str) -> Option<Vec<u8>> {
     let digits: Vec<u8> =
         digits.chars().map(|digit| digit.to_digit(16).map(|digit| digit as u8)).collect::<Option<_>>()?;
-    Some(digits.chunks_exact(2).map(|pair| (pair[0] << 4) | pair[1]).collect())
+    Some(digits.as_chunks().0.iter().map(|[high, low]| (high << 4) | low).collect())
 }
 
 /// A writer for one file of a recording. If the file is encrypted, each write is stored as its length, tag and

@@ -236,7 +236,7 @@ fn detect_encoding(bytes: &[u8]) -> (TextEncoding, usize) {
     // In UTF-16 without a byte order mark, every ASCII character has a zero byte on the same side, and lines end with
     // such a character. A character of another script may have a zero on the other side.
     let zeros = |first: usize| bytes.iter().skip(first).step_by(2).filter(|byte| **byte == 0).count();
-    let ends = |end: [u8; 2]| bytes.chunks_exact(2).filter(|pair| **pair == end).count();
+    let ends = |end: [u8; 2]| bytes.as_chunks().0.iter().filter(|pair| **pair == end).count();
     let (big, little) = ((ends([0, b'\n']), zeros(0)), (ends([b'\n', 0]), zeros(1)));
 
     // Trailing zeros alone are the result of a power cut, and do not indicate UTF-16.
@@ -252,9 +252,9 @@ fn detect_encoding(bytes: &[u8]) -> (TextEncoding, usize) {
 }
 
 fn utf16_units(bytes: &[u8], encoding: TextEncoding) -> impl Iterator<Item = u16> + '_ {
-    bytes.chunks_exact(2).map(move |pair| match encoding {
-        TextEncoding::Utf16Big => u16::from_be_bytes([pair[0], pair[1]]),
-        _ => u16::from_le_bytes([pair[0], pair[1]]),
+    bytes.as_chunks().0.iter().map(move |&pair| match encoding {
+        TextEncoding::Utf16Big => u16::from_be_bytes(pair),
+        _ => u16::from_le_bytes(pair),
     })
 }
 

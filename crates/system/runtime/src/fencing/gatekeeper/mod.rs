@@ -245,16 +245,18 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
         let foreign = self.agent.unmanaged_addresses(&addresses);
         let found = foreign
             .and_then(|foreign| Ok((self.agent.loopback_addresses(&foreign)?, foreign, self.agent.gate_interfaces()?)));
-        let interfaces;
-        match found {
-            Ok(found) => (self.ungated_ips, self.unmanaged_ips, interfaces) = found,
+        let interfaces = match found {
+            Ok((ungated, unmanaged, interfaces)) => {
+                (self.ungated_ips, self.unmanaged_ips) = (ungated, unmanaged);
+                interfaces
+            }
             // Gating an address that may be the node's own could take the node off its network.
             Err(error) => {
                 self.set_intact(false);
                 self.needs_rebuild = true;
                 return vec![gate_failure(format!("this node's addresses cannot be listed: {error}"))];
             }
-        }
+        };
 
         self.needs_rebuild = false;
         addresses.retain(|ip| !self.unmanaged_ips.contains(ip));

@@ -165,8 +165,8 @@ fn boot_id() -> io::Result<RandomId> {
     let digits: Vec<u8> =
         text.chars().filter_map(|character| character.to_digit(16)).map(|digit| digit as u8).collect();
     let mut id = [0; 16];
-    for (byte, pair) in id.iter_mut().zip(digits.chunks_exact(2)) {
-        *byte = pair[0] << 4 | pair[1];
+    for (byte, [high, low]) in id.iter_mut().zip(digits.as_chunks().0) {
+        *byte = high << 4 | low;
     }
     Ok(id)
 }

@@ -114,7 +114,8 @@ impl Availability {
 
 /// Returns `at 17:43 CET`, with the date if that is not today. The zone is named because the reader may be in another one.
 fn format_time(at_ms: u64, now_ms: u64, zone: &TimeZone) -> Option<String> {
-    let zoned = |ms: u64| Some(Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok()?.to_zoned(zone.clone()));
+    let zoned =
+        |ms: u64| Some(Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok()?.to_zoned_datetime(zone.clone()));
     let (at, now) = (zoned(at_ms)?, zoned(now_ms)?);
     Some(at.strftime(if at.date() == now.date() { "at %H:%M %Z" } else { "on %b %-d at %H:%M %Z" }).to_string())
 }
