@@ -142,7 +142,10 @@ pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
     let agreement = Agreement::new(now);
     let watchdog = cluster.config().cluster.watchdog.clone();
     let fencing_right = FencingRight::from_boot_note((boot_note.may_fence, boot_note.fence_target.clone()));
-    let fencing = Fencing::with_inherited_right(if is_note_valid { fencing_right } else { FencingRight::Missing });
+    let fencing = Fencing::inherit(
+        if is_note_valid { fencing_right } else { FencingRight::Missing },
+        boot_note.pending_fences.clone(),
+    );
     // After a clean stop, the note may be hours old.
     let knows_third_machine = boot_note.knows_third_machine && boot_note.started_resources.iter().next().is_some();
     cluster.connectivity_mut().third_machines.restore(now, knows_third_machine, boot_note.blocks_data);

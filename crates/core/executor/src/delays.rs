@@ -42,7 +42,8 @@ impl Executor {
     pub(crate) fn is_delayed_start_revoked(&self, resource: &LocalResource) -> bool {
         let is_commanded = |state: &ClusterState| {
             let is_moved = state.placements.get(&resource.group).is_some_and(|it| !it.allows_node(&self.local));
-            let is_sent_away = is_moved || state.overrides.standby.contains_key(&self.local);
+            let is_sent_away =
+                is_moved || self.context.is_releasing || state.overrides.standby.contains_key(&self.local);
             state.overrides.disabled_by(&resource.spec).is_some()
                 || (is_sent_away && !self.is_assigned_here(&resource.spec.id))
         };

@@ -136,6 +136,11 @@ impl Fence {
         self.time_slots = self.time_slots.or_else(compute);
     }
 
+    /// Returns the time slots, if any are set.
+    pub fn time_slots(&self) -> Option<FenceTimeSlots> {
+        self.time_slots
+    }
+
     /// Forgets the time slots, so that [`Fence::set_time_slots`] computes them again.
     pub fn clear_time_slots(&mut self) {
         self.time_slots = None;

@@ -179,9 +179,14 @@ pub fn can_run_group(state: &ClusterState, view: &LiveView, group: &GroupSpec, n
     obstacles::find_obstacle(state, view, group, node).is_none()
 }
 
-/// Returns true if a fault keeps a group off a node, as opposed to a command or the configuration.
+/// Returns true if a fault or a shutdown keeps a group off a node, as opposed to a placement command or the configuration.
 pub fn has_fault(state: &ClusterState, view: &LiveView, group: &GroupSpec, node: &NodeName) -> bool {
-    obstacles::find_obstacle(state, view, group, node).is_some_and(|obstacle| obstacle.is_fault())
+    let is_shut_down = || {
+        view.leaving.contains(node)
+            || state.nodes.get(node).is_some_and(|it| it.member == hearth_cib::MemberState::Left)
+    };
+    obstacles::find_obstacle(state, view, group, node)
+        .is_some_and(|obstacle| obstacle.is_fault() || (!obstacle.is_due_to_config() && is_shut_down()))
 }
 
 /// Computes the actions and placements for all groups.

@@ -8,7 +8,7 @@ use crate::dc::Dc;
 use crate::requests::Requests;
 use crate::requests::overrides::{describe_harm, groups_down, settled_plan};
 use crate::resources::blocked_starts::delayed_operation;
-use hearth_cib::{ClusterState, DrainGuard, Entry, Override, RequestKind, RequestLabel};
+use hearth_cib::{ClusterState, DrainGuard, Entry, NodeState, Override, RequestKind, RequestLabel};
 use hearth_types::{GroupId, NodeName};
 
 /// The next step for a drain.
@@ -85,6 +85,10 @@ impl Dc {
         let (alive, plan) = settled_plan(cluster, state, || self.live_view(cluster))?;
         let may_undo = guard.may_undo && is_drained && !(is_emptying && state.is_admitted(node));
         let harm = may_undo.then(|| describe_harm(cluster, state, &alive, &plan, &down)).flatten();
-        Some(harm.map_or(DrainStep::EndWatch, DrainStep::Undo))
+        // A node that is silent or still probing may yet get the groups, and fail to start them.
+        let is_undecided = |(name, it): (&NodeName, &NodeState)| {
+            state.is_admitted(name) && !(alive.alive.contains(name) && it.has_probed)
+        };
+        harm.map(DrainStep::Undo).or_else(|| (!state.nodes.iter().any(is_undecided)).then_some(DrainStep::EndWatch))
     }
 }

@@ -156,11 +156,11 @@ impl Fencing {
         }
 
         if !cluster.has_majority_leases() {
-            // Record in the boot note that the right to fence has been used, before the fence command runs.
             self.fencing_right = FencingRight::UsedOn(node.clone());
-            cx.fx.boot_note_dirty = true;
-            lease.write_boot_note(cluster, resources, cx.fx, self.fencing_right.to_boot_note());
         }
+        // The boot note must record the command, and the use of the right to fence, before the command runs.
+        cx.fx.boot_note_dirty = true;
+        lease.write_boot_note(cluster, resources, cx.fx, self);
 
         cx.fx.events.record_cause(now, Severity::Warning, "fence-ordered", node, text);
         cx.fx.out.push(Output::Fence {

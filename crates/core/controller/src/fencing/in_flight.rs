@@ -7,10 +7,35 @@ use crate::context::Context;
 use crate::fencing::results::FenceAttempt;
 use crate::fencing::{FenceTarget, Fencing};
 use crate::{Output, Severity};
+use hearth_fencer::FenceTimeSlots;
 use hearth_types::{FenceTask, NodeName, Timestamp};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// What the next daemon of this boot must know about the fences that are under way.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct PendingFences {
+    /// This node's turns to fence the peer of its pair (R-PAIR-2).
+    pub turns: Option<FenceTimeSlots>,
+    /// The time until which a command may still switch each node off.
+    pub deadlines: BTreeMap<NodeName, Timestamp>,
+}
+
 impl Fencing {
+    pub(crate) fn pending_fences(&self, cluster: &Cluster) -> PendingFences {
+        let is_peer_unheard = || cluster.any_pair_peer().is_some_and(|peer| cluster.last_heard_at(&peer).is_none());
+        let turns = self.fences.values().find_map(|target| target.fence.time_slots());
+        let mut deadlines = self.cancelled_until.clone();
+        deadlines.extend(self.running_deadlines());
+        PendingFences { turns: turns.or_else(|| self.inherited_turns.filter(|_| is_peer_unheard())), deadlines }
+    }
+
+    /// Returns the nodes that a running command is switching off, each with the time until which that command may act.
+    pub(super) fn running_deadlines(&self) -> Vec<(NodeName, Timestamp)> {
+        let running = self.fences.iter().filter(|(_, target)| target.fence.running_off_command().is_some());
+        running.map(|(node, target)| (node.clone(), target.times_out_at)).collect()
+    }
+
     /// Cancels the command that is switching `node` off. Returns false if there is none.
     pub(super) fn cancel_command(&mut self, cx: &mut Context<'_>, node: &NodeName, target: &FenceTarget) -> bool {
         let Some(id) = target.fence.running_off_command() else { return false };

@@ -8,7 +8,7 @@ mod confirmation;
 mod disk_keys;
 mod dispatch;
 pub(crate) mod failed_stop;
-mod in_flight;
+pub(crate) mod in_flight;
 pub(crate) mod losses;
 mod never_seen;
 mod results;
@@ -17,6 +17,7 @@ pub(crate) mod turns;
 
 use crate::cluster::Cluster;
 use crate::fencing::checks::DeviceCheck;
+use crate::fencing::in_flight::PendingFences;
 use crate::fencing::results::{FenceAttempt, FenceCommand};
 use crate::fencing::right::FencingRight;
 use crate::fencing::turns::fencing_time_slots;
@@ -24,7 +25,7 @@ use crate::lease::Lease;
 use crate::requests::Requests;
 use hearth_api::{FenceDeviceView, FencingView};
 use hearth_config::FenceDevice;
-use hearth_fencer::Fence;
+use hearth_fencer::{Fence, FenceTimeSlots};
 use hearth_types::{FenceId, Incarnation, Index, MembershipGeneration, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -119,6 +120,9 @@ pub(crate) struct Fencing {
     interrupted_reboots: BTreeMap<NodeName, usize>,
     #[serde(default)]
     probes: turns::HostProbes,
+    /// The turns that the previous daemon had computed. The peer still counts by them until it has contact with this daemon.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    inherited_turns: Option<FenceTimeSlots>,
 }
 
 /// Getters for the other modules of the controller.
@@ -137,9 +141,9 @@ impl Fencing {
 }
 
 impl Fencing {
-    /// Creates the state with the right to fence that the previous daemon of this boot left.
-    pub(crate) fn with_inherited_right(fencing_right: FencingRight) -> Fencing {
-        Fencing { fencing_right, ..Fencing::default() }
+    /// Creates the state that the previous daemon of this boot left.
+    pub(crate) fn inherit(fencing_right: FencingRight, PendingFences { turns, deadlines }: PendingFences) -> Fencing {
+        Fencing { fencing_right, inherited_turns: turns, cancelled_until: deadlines, ..Fencing::default() }
     }
 
     /// Clears the set of nodes that must be fenced. It is rebuilt for every input.
@@ -156,8 +160,7 @@ impl Fencing {
             let old = before.get(index)?;
             cluster.fence_devices().iter().position(|device| device.name == old.name && device.kind == old.kind)
         };
-        let running = self.fences.iter().filter(|(_, target)| target.fence.running_off_command().is_some());
-        self.cancelled_until.extend(running.map(|(node, target)| (node.clone(), target.times_out_at)));
+        self.cancelled_until.extend(self.running_deadlines());
         self.fences.retain(|_, target| target.fence.renumber_devices(new_index));
         self.interrupted_reboots.clear();
         self.device_checks.clear();
@@ -319,7 +322,10 @@ impl Fencing {
             if std::mem::replace(&mut target.heard_at, cluster.last_heard_at(peer)) != target.heard_at {
                 target.fence.clear_time_slots();
             }
-            target.fence.set_time_slots(|| fencing_time_slots(cluster, lease, &self.probes, now, peer));
+            let inherited = self.inherited_turns.filter(|_| target.heard_at.is_none());
+            target
+                .fence
+                .set_time_slots(|| inherited.or_else(|| fencing_time_slots(cluster, lease, &self.probes, now, peer)));
         }
 
         let hint = format!("if it is off, run `hearth node confirm-off {peer}`");
@@ -335,6 +341,8 @@ impl Fencing {
                 "{peer} is unreachable and must be fenced first, but {reason}{suffix}; start {peer}, or {hint}"
             );
         }
-        format!("{}; {hint}", self.describe_progress(cluster, now, peer))
+        let awaits_turn = self.fences.get(peer).is_some_and(|target| !target.fence.wait_for_time_slot(now).is_zero());
+        let shortcut = if awaits_turn { format!("`hearth fence {peer}` tries now, or ") } else { String::new() };
+        format!("{}; {shortcut}{hint}", self.describe_progress(cluster, now, peer))
     }
 }

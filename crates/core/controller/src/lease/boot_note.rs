@@ -3,6 +3,8 @@
 use crate::Output;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
+use crate::fencing::Fencing;
+use crate::fencing::in_flight::PendingFences;
 use crate::lease::Lease;
 use crate::lease::self_reset::ResetCountdown;
 use crate::resources::Resources;
@@ -30,6 +32,9 @@ pub(crate) struct BootNote {
     #[serde(default)]
     #[serde(rename = "fencing")]
     pub fence_target: Option<NodeName>,
+    /// The turns and the commands of the fences that were under way.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pending_fences: PendingFences,
     /// The watchdog that is armed (R-LEASE-7).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watchdog: Option<WatchdogDevice>,
@@ -61,8 +66,8 @@ pub(crate) struct BootNote {
     pub blocks_data: bool,
 }
 
-fn is_default(timer: &ResetCountdown) -> bool {
-    *timer == ResetCountdown::default()
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl BootNote {
@@ -119,11 +124,14 @@ impl Lease {
         cluster: &Cluster,
         resources: &Resources,
         fx: &mut Effects,
-        (may_fence, fence_target): (bool, Option<NodeName>),
+        fencing: &Fencing,
     ) {
         let knows_third_machine = !self.is_isolation_overruled && cluster.knows_third_machine();
-        let last = self.last_boot_note.as_ref().map(|note| (note.knows_third_machine, note.blocks_data));
-        let has_changed = last.is_some_and(|last| last != (knows_third_machine, self.blocks_data));
+        let pending_fences = fencing.pending_fences(cluster);
+        let has_changed = self.last_boot_note.as_ref().is_some_and(|last| {
+            (last.knows_third_machine, last.blocks_data, &last.pending_fences)
+                != (knows_third_machine, self.blocks_data, &pending_fences)
+        });
         if !std::mem::take(&mut fx.boot_note_dirty) && !has_changed {
             return;
         }
@@ -139,11 +147,13 @@ impl Lease {
             started_resources.add_missing(&self.inherited_resources);
         }
 
+        let (may_fence, fence_target) = fencing.fencing_right().to_boot_note();
         let note = BootNote {
             started_resources,
             failures: self.failures.clone(),
             may_fence,
             fence_target,
+            pending_fences,
             watchdog: self.watchdog.armed_device(),
             watchdog_properties: self.watchdog.armed_properties().cloned(),
             lost_resources: self.watchdog.lost_resources().clone(),
@@ -192,6 +202,13 @@ mod tests {
         let stored = r#"{"started":[],"may_fence":false,"fencing":null,"disk":null,"knows_third_machine":true,"blocks_data":true}"#;
         let note = BootNote { knows_third_machine: true, blocks_data: true, ..BootNote::default() };
         assert_eq!(serde_json::from_str::<BootNote>(stored).unwrap(), note);
+    }
+
+    /// Harm: after an upgrade, the daemon fences out of turn, or gives a group to a node that will be switched off.
+    #[test]
+    fn a_stored_note_about_a_fence_keeps_its_form() {
+        let stored = r#"{"started":[],"may_fence":false,"fencing":"b","pending_fences":{"turns":{"first":7000000000,"period":{"secs":144,"nanos":0},"tolerance":{"secs":21,"nanos":0}},"deadlines":{"b":69000000000}},"disk":null}"#;
+        assert_eq!(to_json(&serde_json::from_str::<BootNote>(stored).unwrap()), stored);
     }
 
     /// Harm: every note of a large move serialises all resources again, or a note keeps the text of a changed resource.

@@ -5,7 +5,6 @@ use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::lease::participation::may_resume_alone;
-use crate::lease::rules::LeaseTerm;
 use crate::lease::{Lease, Participation};
 use crate::resources::Resources;
 use crate::resources::adoption::may_adopt_address;
@@ -41,12 +40,12 @@ impl Lease {
     fn tick_gate(
         &mut self,
         now: Timestamp,
-        term: LeaseTerm,
         serving: Arc<BTreeSet<ResourceId>>,
         lease: Duration,
+        may_prolong: bool,
         out: &mut Vec<Output>,
     ) {
-        let hold = term.gate_duration(now, lease);
+        let hold = self.term.gate_duration(now, lease);
         if hold.is_zero() || (serving.is_empty() && !self.holds_resources) {
             return;
         }
@@ -57,14 +56,10 @@ impl Lease {
         }
         // The lease end is stored even if this node has no addresses. Otherwise the next daemon would restart the
         // services (R-TAKE-4).
-        if self.confirmed {
+        if may_prolong {
             // The peer counts `deadtime` from the next heartbeat, which is sent no earlier than now. A lease that
             // counts from now therefore ends before the peer takes over.
-            let until = match term {
-                LeaseTerm::Until(end) => end.min(now + lease),
-                _ => now + lease,
-            };
-            out.push(Output::WriteLeaseEnd { until });
+            out.push(Output::WriteLeaseEnd { until: now + hold });
         }
     }
 
@@ -217,9 +212,14 @@ impl Lease {
         contested
     }
 
-    /// Keeps this node's virtual IPs answering for as long as `term` allows, by renewing the address gate and their
-    /// kernel lifetimes.
-    pub(crate) fn renew_addresses(&mut self, cx: &mut Context<'_>, term: LeaseTerm, held: &Arc<BTreeSet<ResourceId>>) {
+    /// Keeps this node's virtual IPs answering for as long as the lease allows, by renewing the address gate. Their kernel
+    /// lifetimes and the stored lease end are renewed only with `may_prolong`.
+    pub(crate) fn renew_addresses(
+        &mut self,
+        cx: &mut Context<'_>,
+        held: &Arc<BTreeSet<ResourceId>>,
+        may_prolong: bool,
+    ) {
         let (cluster, now) = (cx.cluster, cx.now);
         let timing = cluster.config().cluster.timing;
         let lease = cluster.lease();
@@ -229,7 +229,7 @@ impl Lease {
         let heartbeat_due = now >= cluster.next_keepalive_at();
         if heartbeat_due || now + gate_tick_period(cluster) / 4 >= self.next_gate_tick_at {
             self.next_gate_tick_at = now + gate_tick_period(cluster);
-            self.tick_gate(now, term, self.servable_addresses(held), lease, &mut cx.fx.out);
+            self.tick_gate(now, self.servable_addresses(held), lease, may_prolong, &mut cx.fx.out);
             if cluster.members().peers().all(|(_, peer)| !peer.is_alive()) {
                 self.served_without_peers_until = self.gate_open_until;
             }
@@ -238,9 +238,9 @@ impl Lease {
         if now + timing.keepalive / 4 >= self.next_lifetime_renewal_at {
             self.next_lifetime_renewal_at = now + lifetime_renewal_period(cluster);
             let resources = self.servable_addresses(held);
-            if !resources.is_empty() && self.confirmed {
+            if !resources.is_empty() && may_prolong {
                 let lifetime = cluster.address_lifetime();
-                let hold = term.gate_duration(now, lease);
+                let hold = self.term.gate_duration(now, lease);
                 cx.fx.out.push(Output::RenewLifetime { resources, lifetime, not_after: now + hold });
             }
         }

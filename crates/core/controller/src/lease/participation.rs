@@ -78,6 +78,23 @@ impl Lease {
         }
     }
 
+    /// Continues the previous daemon's lease while this daemon is unconfirmed, and returns true if it did (R-LEASE-5).
+    ///
+    /// Call this only on a node with the right to fence. Its wait for a turn is long, and clients should not notice a restart
+    /// in that time. A lease that has never lapsed gives the peer no more cause to take over than the previous daemon did.
+    pub(crate) fn extend_inherited_lease(&mut self, cluster: &Cluster, now: Timestamp) -> bool {
+        let is_unbroken = self.inherited_lease_end.is_some_and(|end| now < end)
+            && !self.is_suspended()
+            && self.watchdog.lost_resources().is_empty()
+            && !sees_unresolved_epoch(cluster);
+        if !is_unbroken {
+            return false;
+        }
+        let hold = self.provisional_term(cluster, now).gate_duration(now, cluster.lease());
+        self.inherited_lease_end = self.inherited_lease_end.max(Some(now + hold));
+        !hold.is_zero()
+    }
+
     /// Returns true if a voter has confirmed within `max_age` that this node's cluster state is current (R-LEASE-5).
     pub(crate) fn is_state_current(&self, now: Timestamp, max_age: Duration) -> bool {
         now.since(self.state_confirmed_at) <= max_age

@@ -4,6 +4,7 @@ use crate::admin::shutdown::{finish_shutdown, notify_peer_of_leave, request_leav
 use crate::admin::stop_all::broadcast_stop;
 use crate::dc::flap_damping::QUARANTINES_ATTRIBUTE;
 use crate::epoch::resign::{peer_can_continue_alone, send_resignation, should_stop_for_peer};
+use crate::fencing::right::FencingRight;
 use crate::fencing::turns::{TURN_ATTRIBUTE, turn_attribute};
 use crate::node::Node;
 use crate::report::addressing::{LOCAL_SETTINGS_ATTRIBUTE, local_settings};
@@ -350,17 +351,19 @@ impl Node {
     /// Evaluates the lease, withdraws the virtual IPs that this node may no longer serve, and renews the gate for the
     /// others.
     pub(super) fn renew_lease(&mut self, now: Timestamp) {
+        let is_extended = *self.fencing.fencing_right() != FencingRight::Missing
+            && self.lease.extend_inherited_lease(&self.cluster, now);
         let (mut held, without_carrier) = self.lease.evaluate_lease(context!(mut self, now), &self.resources);
-        let term = self.lease.term();
         self.expire_addresses(now, without_carrier);
 
-        if self.lease.is_suspended() || !term.is_valid_at(now) {
+        if self.lease.is_suspended() || !self.lease.term().is_valid_at(now) {
             return;
         }
 
         let contested = self.lease.withdraw_contested_addresses(context!(self, now), &mut held);
         self.expire_addresses(now, contested);
-        self.lease.renew_addresses(context!(self, now), term, &held);
+        let may_prolong = self.lease.confirmed() || is_extended;
+        self.lease.renew_addresses(context!(self, now), &held, may_prolong);
     }
 
     /// Reports virtual IPs to the executor as expired. They can be started again only after an address probe.
@@ -421,9 +424,8 @@ impl Node {
 
     /// Writes the boot note before all further outputs. The note stays dirty, because the rest of the input may change it.
     fn write_boot_note_now(&mut self) {
-        let fencing_right = self.fencing.fencing_right().to_boot_note();
         self.fx.boot_note_dirty = true;
-        self.lease.write_boot_note(&self.cluster, &self.resources, &mut self.fx, fencing_right);
+        self.lease.write_boot_note(&self.cluster, &self.resources, &mut self.fx, &self.fencing);
         self.fx.boot_note_dirty = true;
     }
 }

@@ -498,12 +498,7 @@ impl Node {
         }
 
         self.agreement.poll_channels(context!(self, now));
-        self.lease.write_boot_note(
-            &self.cluster,
-            &self.resources,
-            &mut self.fx,
-            self.fencing.fencing_right().to_boot_note(),
-        );
+        self.lease.write_boot_note(&self.cluster, &self.resources, &mut self.fx, &self.fencing);
         if !is_idle || !self.idle.is_idle() {
             self.fencing.issue_fence_commands(context!(self, now), &self.resources, &mut self.lease);
             send_alerts(context!(self, now), self.epoch.wait_reason());

@@ -3,6 +3,7 @@
 use crate::admin::maintenance;
 use crate::cluster::Cluster;
 use crate::fencing::Fencing;
+use crate::lease::rules::LeaseTerm;
 use crate::report::health::assess_group_health;
 use crate::report::is_silent;
 use crate::report::latest_event::latest_event;
@@ -209,7 +210,7 @@ impl ReportContext<'_> {
             let (state, node) = resource_state(self.resources, self.cluster, cluster_state, spec);
             let gate = spec.address().map(|_| match held.contains(&spec.id) {
                 true if !self.cluster.config().is_gated() => "off",
-                true if self.lease.is_suspended() => "shut",
+                true if self.lease.is_suspended() || self.lease.term() == LeaseTerm::No => "shut",
                 true => "open",
                 false => "shut",
             });

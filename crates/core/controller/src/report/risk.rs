@@ -33,10 +33,6 @@ impl ReportContext<'_> {
             .or_else(|| describe_unwritable_nodes(status))
             .or_else(|| self.describe_offline_nodes(now, status, forecast))
             .or_else(|| {
-                let node = self.cluster.fence_targets().pop_first()?;
-                Some(format!("{node} may still be switched off by a fence command, so it gets no groups until that has timed out."))
-            })
-            .or_else(|| {
                 let text = "Nothing can fail over at the moment: the nodes are electing a coordinator (DC).";
                 (!status.quorum).then(|| text.to_owned())
             })

@@ -6,6 +6,7 @@ use crate::lease::isolation::describe_isolation;
 use crate::report::risk::describe_unwritable_nodes;
 use crate::report::view::ReportContext;
 use hearth_api::{GroupHealth, GroupView, Health, RunState, Status};
+use hearth_cib::ClusterState;
 use hearth_forecast::Forecast;
 use hearth_scheduler::Plan;
 use hearth_types::{NodeName, Timestamp};
@@ -118,13 +119,30 @@ impl ReportContext<'_> {
             headline.details.insert(0, format!("{refusal}."));
         }
 
-        for notice in [maintenance_notice(self.cluster), self.cluster.undecoded_model_note()].into_iter().flatten() {
+        let notices = [self.fence_notice(), maintenance_notice(self.cluster), self.cluster.undecoded_model_note()];
+        for notice in notices.into_iter().flatten() {
             if headline.health == Health::Ok {
                 headline.health = Health::Degraded;
             }
             headline = Headline { is_only_unprotected: false, ..headline.with_detail(notice) };
         }
         headline
+    }
+
+    /// Returns a sentence about a node that is alive although a fence command against it may still act (R-PAIR-9).
+    fn fence_notice(&self) -> Option<String> {
+        let cluster = self.cluster;
+        let mut targets = cluster.fence_targets().into_iter();
+        let node = targets.find(|node| node == cluster.local() || cluster.members().is_alive(node))?;
+        let is_serving =
+            |state: &ClusterState| state.is_admitted(&node) && state.resources_active_on(&node).next().is_some();
+        let remedy = match cluster.cluster_state().is_some_and(is_serving) {
+            true => format!(" `hearth move --from {node}` moves its groups away."),
+            false => String::new(),
+        };
+        Some(format!(
+            "{node} may still be switched off by a fence command, so it gets no groups until that has timed out.{remedy}"
+        ))
     }
 
     /// Returns the headline of a node that is not a working member of the cluster.
@@ -174,9 +192,11 @@ impl ReportContext<'_> {
         if !self.lease.confirmed() && self.describe_lost_state().is_none() {
             let reason = self.epoch.wait_reason().map_or_else(|| self.cluster.describe_missing_peers(), str::to_owned);
             let wait = format!("Waiting for {}: {reason}.", self.cluster.describe_peers());
-            return Some(
-                Headline::for_waiting_node(describe_local_groups(status)).with_detail(wait).with_detail(refused),
-            );
+            let is_silent =
+                !self.lease.term().is_valid_at(now) && !self.lease.held_addresses(self.resources).is_empty();
+            let silence = is_silent.then(|| "The virtual IPs on this node are not answering.".to_owned());
+            let headline = Headline::for_waiting_node(describe_local_groups(status));
+            return Some(headline.with_detail(silence).with_detail(wait).with_detail(refused));
         }
         None
     }

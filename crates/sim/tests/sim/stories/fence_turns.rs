@@ -1,15 +1,20 @@
 //! The turns of a fenced pair, and commands that are in flight when contact returns (R-PAIR-2, R-PAIR-9).
 
-use crate::stories::cluster::{A, B, ms};
+use crate::stories::cluster::{A, B, IP, TestCluster, address, ms};
 use hearth_sim::act::SwitchMode;
 use hearth_sim::layout::{Layout, filesystem, group};
 use hearth_sim::{Act, Simulator};
 
+fn configure_fencing(layout: &mut Layout) {
+    (layout.stonith, layout.fence_agents, layout.default_router) = (true, true, true);
+    (layout.fence_timeout, layout.has_retry_window) = (ms(60_000), true);
+}
+
 /// Returns a pair in which `a` has mounted a file system. Its switches need 5 s of their timeout of 60 s.
 fn start_pair(seed: u64, mode: SwitchMode, has_router: bool) -> Simulator {
     let mut layout = Layout::new(2);
-    (layout.stonith, layout.fence_agents, layout.default_router) = (true, true, has_router);
-    (layout.fence_timeout, layout.has_retry_window) = (ms(60_000), true);
+    configure_fencing(&mut layout);
+    layout.default_router = has_router;
     layout.variants = vec![vec![group(&["a"], vec![filesystem("/srv")])]];
     let mut world = Simulator::with_healthy_cluster(layout, seed, None);
     [A, B].iter().for_each(|node| world.act(&Act::Switch(*node, mode)));
@@ -131,4 +136,56 @@ fn an_owner_that_is_off_is_fenced_at_once_after_a_one_way_fault() {
     [Act::Switch(A, SwitchMode::Works), Act::PowerOff(A)].iter().for_each(|act| world.act(act));
     world.run(ms(2000));
     assert_eq!(world.site.running_on(&"/srv".into()), [B]);
+}
+
+/// Harm: a restart of the owner's daemon, while it waits for its turn, costs the clients their address or delays the fence.
+#[test]
+fn a_restarted_owner_keeps_its_address_and_its_turn() {
+    let mut cluster =
+        TestCluster::with_layout(2, vec![group(&["a"], vec![address(IP)])], configure_fencing).start_serving();
+    cluster.act(&Act::Switch(A, SwitchMode::Fails));
+    cluster.act(&Act::Switch(B, SwitchMode::Fails));
+    cluster.run(ms(3000));
+    cluster.split(&[B]);
+    for _ in 0..2 {
+        cluster.run(ms(20_000));
+        cluster.kill(A);
+        cluster.start(A);
+    }
+    cluster.run(ms(5000));
+    assert!(cluster.status(A).summary.contains("`hearth fence b` tries now"), "{}", cluster.status(A).summary);
+    cluster.wait_for(ms(40_000), "the turn of a", |cluster| cluster.has_event(A, "fence-ordered"));
+    cluster.assert_max_gap(10);
+}
+
+/// Harm: a daemon that was down for longer than its lease serves an address that the peer may have, or claims to do so.
+#[test]
+fn a_lease_that_has_lapsed_is_not_continued() {
+    let mut cluster =
+        TestCluster::with_layout(2, vec![group(&["a"], vec![address(IP)])], configure_fencing).start_serving();
+    cluster.act(&Act::Switch(A, SwitchMode::Fails));
+    cluster.act(&Act::Switch(B, SwitchMode::Fails));
+    cluster.run(ms(3000));
+    cluster.split(&[B]);
+    cluster.run(ms(5000));
+    cluster.kill(A);
+    cluster.run(ms(500));
+    cluster.start(A);
+    cluster.run(ms(200));
+    assert_eq!(cluster.owner(), None);
+    assert!(cluster.status(A).summary.contains("are not answering"), "{}", cluster.status(A).summary);
+}
+
+/// Harm: a restarted daemon forgets its predecessor's command, and gives a group to a node that is about to lose power.
+#[test]
+fn a_command_in_flight_outlives_a_restart_of_the_daemon() {
+    let mut world = start_pair(0, SwitchMode::Busy, true);
+    world.act(&Act::Freeze(B));
+    world.run(ms(1000));
+    [Act::Kill(A), Act::Start(A), Act::Thaw(B)].iter().for_each(|act| world.act(act));
+    world.run(ms(30_000));
+    let summary = world.site.status(A).expect("a status").summary;
+    assert!(summary.contains("b may still be switched off"), "{summary}");
+    world.run(ms(32_000));
+    assert_eq!(hearth_sim::check::health_problem(&world.site), None);
 }

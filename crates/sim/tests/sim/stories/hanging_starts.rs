@@ -63,3 +63,23 @@ fn an_operator_ends_a_start_that_never_finishes() {
         cluster.wait_for(ms(3000), "the return of db", |cluster| cluster.is_running(A, "db"));
     }
 }
+
+/// Harm: `hearth stop` waits for ever, and the service stays down.
+#[test]
+fn a_shutdown_ends_a_start_that_never_finishes() {
+    let mut cluster = start_pair(AgentFault::NeverStarts);
+    cluster.request_and_wait(A, move_request("b"));
+    cluster.run(ms(10_000));
+    cluster.act(&Act::Stop(B));
+    cluster.wait_for(ms(3000), "the return of db", |cluster| cluster.is_running(A, "db") && cluster.is_halted(B));
+}
+
+/// Harm: the service stays down beside the drained node, because a clean shutdown is no fault.
+#[test]
+fn a_drain_is_undone_if_the_other_node_shuts_down_before_it_has_started_the_group() {
+    let mut cluster = start_pair(AgentFault::NeverStarts);
+    cluster.request_and_wait(A, standby_request("a", true));
+    cluster.run(ms(500));
+    cluster.act(&Act::Stop(B));
+    cluster.wait_for(ms(10_000), "the return of db", |cluster| cluster.is_running(A, "db"));
+}

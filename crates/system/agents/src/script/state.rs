@@ -207,7 +207,7 @@ impl UnitState {
     pub(super) fn failed_stop(&self, record: &ServiceRecord, resource: &ResourceSpec) -> Option<OpOutcome> {
         let UnitState { name, result, main_exit: (code, status), .. } = self;
         // An exit code that is not the main process's belongs to a stop command.
-        let has_stop_failed = result == "timeout" || (result == "exit-code" && (code != "1" || status == "0"));
+        let has_stop_failed = self.has_timed_out() || (result == "exit-code" && (code != "1" || status == "0"));
         let is_doubtful = record.is_untraceable() || (record.is_started && resource.holds_data() && has_stop_failed);
         (self.state == "failed" && self.has_been_active && is_doubtful).then(|| OpOutcome::Failed {
             code: None,
@@ -216,6 +216,11 @@ impl UnitState {
                  run `systemctl reset-failed {name}`"
             ),
         })
+    }
+
+    /// Returns true if systemd has ended the unit's last start or stop at its timeout.
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.result == "timeout"
     }
 
     /// Describes how the unit exited. The text is meant to follow the unit's name in a message.

@@ -303,6 +303,9 @@ impl UnitOperation<'_> {
 
         let (remaining, leftovers) = self.await_stopped(units, time_left).await?;
         if remaining.is_empty() {
+            if units.query_units().await?.first().is_some_and(UnitState::has_timed_out) {
+                *remark = Some(format!("{name} did not stop within its TimeoutStopSec=, so systemd killed it"));
+            }
             return self.kill_leftovers(units, leftovers, remark).await;
         }
 

@@ -25,6 +25,7 @@ start) [ "$3" != hearth-shutdown.service ] || exec touch "$SITE/guarded"
       echo "$*" >>"$SITE/calls"; [ ! -e "$SITE/broken" ] || { echo "Job for $2 failed." >&2; exit 1; }; becomes active "$2" ;;
 stop) echo "$*" >>"$SITE/calls"; ends; [ ! -e "$SITE/hangs" ] || exec touch "$SITE/silent"
       [ ! -e "$SITE/stubborn" ] || exit 0
+      [ ! -e "$SITE/times-out" ] || { echo Result=timeout >>"$SITE/$2"; becomes failed "$2"; exit 0; }
       [ ! -e "$SITE/slow" ] || sleep 2.5
       for unit; do [ ! -e "$SITE/$unit" ] || becomes inactive "$unit"; done ;;
 is-system-running) cat "$SITE/system" ;;
@@ -107,6 +108,15 @@ async fn failure_of_a_unit_is_explained() {
         let error = failure_message(site.run(unit_request(action, name)).await);
         assert!(error.contains(expected), "{name}: {error}");
     }
+}
+
+/// Harm: systemd has killed a service, and the stop is reported as clean.
+#[tokio::test]
+async fn stop_that_systemd_has_ended_is_reported_as_forced() {
+    let site = site_with_units(&[("db.service", "ActiveState=active")]);
+    fs::write(site.file("times-out"), "").expect("a file");
+    let stopped = site.run_for_result(unit_request(OpAction::Stop, "systemd:db")).await;
+    assert!(stopped.outcome == OpOutcome::Ok && stopped.remark.is_some_and(|it| it.contains("systemd killed it")));
 }
 
 /// Harm: a database is stopped before it listens, hangs, and is killed after a minute.
