@@ -62,37 +62,37 @@ fn wait_until_slot_is_read(testbed: &Testbed, name: &str) {
     }
 }
 
-/// R-PAIR-2: in a full split the owner fences first. The standby finds its poison pill, but the fencing does not count
-/// until it has been reset. After its boot, it is not reset again.
+/// R-PAIR-2: in a full split the backup node fences first. The owner finds its poison pill, but the fencing does not
+/// count until it has been reset. After its boot, it is not reset again.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn in_a_full_split_the_owner_fences_the_standby_and_continues() {
+fn in_a_full_split_one_node_fences_the_other_and_continues() {
     let mut testbed = start_pair();
     let from = testbed.cluster.lab.drop_packets("a", &Net::ALL, &Direction::BOTH).unwrap();
-    testbed.wait_for_status("b", "b reports its poison pill", |status| {
-        status.notes.iter().any(|note| note.contains("a has fenced this node through the shared disk"))
+    testbed.wait_for_status("a", "a reports its poison pill", |status| {
+        status.notes.iter().any(|note| note.contains("b has fenced this node through the shared disk"))
     });
     assert!(
-        run_disk_command(&["show"], &shared_disk_path(&testbed)).contains("POISON PILL from a"),
+        run_disk_command(&["show"], &shared_disk_path(&testbed)).contains("POISON PILL from b"),
         "no pill is shown"
     );
-    let status = testbed.cluster.status("a").unwrap();
-    assert_eq!(status.epoch.unwrap().voters.len(), 2, "a continued before the fencing was confirmed");
+    let status = testbed.cluster.status("b").unwrap();
+    assert_eq!(status.epoch.unwrap().voters.len(), 2, "b continued before the fencing was confirmed");
 
-    testbed.cluster.lab.power_off("b").unwrap();
-    testbed.cluster.lab.power_on("b").unwrap();
-    testbed.observer.attach_host(&testbed.cluster.lab, "b").unwrap();
-    testbed.cluster.start("b").unwrap();
+    testbed.cluster.lab.power_off("a").unwrap();
+    testbed.cluster.lab.power_on("a").unwrap();
+    testbed.observer.attach_host(&testbed.cluster.lab, "a").unwrap();
+    testbed.cluster.start("a").unwrap();
 
-    testbed.wait_for_status("a", "a continues without its peer", |status| {
+    testbed.wait_for_status("b", "b continues without its peer", |status| {
         status.epoch.as_ref().is_some_and(|epoch| epoch.permit.as_deref() == Some("fenced"))
     });
-    wait_until_slot_is_read(&testbed, "b");
+    wait_until_slot_is_read(&testbed, "a");
     let to = testbed.observe_for(ms(500));
     assert_eq!(testbed.sample(from, to).ownership.overlap, 0, "two owners");
 
     testbed.cluster.lab.heal().unwrap();
-    testbed.wait_until_settled("a");
+    testbed.wait_until_settled("b");
 }
 
 /// A failed disk has no effect while the nodes receive each other's heartbeats.

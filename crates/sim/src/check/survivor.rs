@@ -19,6 +19,8 @@ pub struct MutualFencingChecker {
     incarnations: [u64; 2],
     /// The time at which the newer daemon started. Earlier heartbeats tell it nothing about the turns to fence.
     started_at: Timestamp,
+    /// Whether each node has given a fence command, and so has computed its turns, since the nodes last exchanged heartbeats.
+    knows_turns: [bool; 2],
     /// True if a documented exception, in which both nodes may be switched off, has occurred since the nodes last
     /// exchanged heartbeats.
     is_excused: bool,
@@ -36,7 +38,9 @@ impl Checker for MutualFencingChecker {
         match observation {
             Observation::Act(Act::Fence(..)) => self.is_excused = true,
             Observation::Act(_) | Observation::Deadline { .. } => self.update_exemption(site),
-            Observation::FenceRequested { node, .. } => self.requested_at[*node] = Some(site.now),
+            Observation::FenceRequested { node, .. } => {
+                (self.requested_at[*node], self.knows_turns[*node]) = (Some(site.now), true);
+            }
             Observation::SwitchedOff { node } => {
                 let peer = 1 - node;
                 self.off_at[*node] = (!self.is_excused).then_some(site.now);
@@ -63,7 +67,9 @@ impl MutualFencingChecker {
         let hosts = [&site.hosts[0], &site.hosts[1]];
         let incarnations = hosts.map(|host| host.incarnation);
         if incarnations != self.incarnations {
-            (self.incarnations, self.started_at, self.is_excused) = (incarnations, site.now, true);
+            self.is_excused |=
+                (0..2).any(|node| incarnations[node] != self.incarnations[node] && !self.knows_turns[node]);
+            (self.incarnations, self.started_at) = (incarnations, site.now);
         }
         let is_paired = hosts.iter().all(|host| {
             let has_two_voters = host.announced.as_ref().is_some_and(|announced| announced.voters == 2);
@@ -73,7 +79,7 @@ impl MutualFencingChecker {
             *heard_at > self.started_at && site.now.since(*heard_at) < site.layout.timing.keepalive * 2
         };
         if is_paired && site.excuses.last_heartbeat_at.iter().all(is_recent) {
-            self.is_excused = false;
+            (self.is_excused, self.knows_turns) = (false, [false; 2]);
         }
 
         let is_late = |host: &&crate::host::Host| {

@@ -160,7 +160,7 @@ impl Fencing {
         }
         // The boot note must record the command, and the use of the right to fence, before the command runs.
         cx.fx.boot_note_dirty = true;
-        lease.write_boot_note(cluster, resources, cx.fx, self);
+        lease.write_boot_note(cluster, resources, cx.fx, self.to_boot_note(cluster));
 
         cx.fx.events.record_cause(now, Severity::Warning, "fence-ordered", node, text);
         cx.fx.out.push(Output::Fence {

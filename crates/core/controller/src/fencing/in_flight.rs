@@ -6,28 +6,20 @@ use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::fencing::results::FenceAttempt;
 use crate::fencing::{FenceTarget, Fencing};
+use crate::lease::PendingFences;
 use crate::{Output, Severity};
-use hearth_fencer::FenceTimeSlots;
 use hearth_types::{FenceTask, NodeName, Timestamp};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What the next daemon of this boot must know about the fences that are under way.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct PendingFences {
-    /// This node's turns to fence the peer of its pair (R-PAIR-2).
-    pub turns: Option<FenceTimeSlots>,
-    /// The time until which a command may still switch each node off.
-    pub deadlines: BTreeMap<NodeName, Timestamp>,
-}
-
 impl Fencing {
-    pub(crate) fn pending_fences(&self, cluster: &Cluster) -> PendingFences {
+    /// Returns the right to fence and the pending fences, as the boot note stores them.
+    pub(crate) fn to_boot_note(&self, cluster: &Cluster) -> ((bool, Option<NodeName>), PendingFences) {
         let is_peer_unheard = || cluster.any_pair_peer().is_some_and(|peer| cluster.last_heard_at(&peer).is_none());
         let turns = self.fences.values().find_map(|target| target.fence.time_slots());
         let mut deadlines = self.cancelled_until.clone();
         deadlines.extend(self.running_deadlines());
-        PendingFences { turns: turns.or_else(|| self.inherited_turns.filter(|_| is_peer_unheard())), deadlines }
+        let turns = turns.or_else(|| self.inherited_turns.filter(|_| is_peer_unheard()));
+        (self.fencing_right.to_boot_note(), PendingFences { turns, deadlines })
     }
 
     /// Returns the nodes that a running command is switching off, each with the time until which that command may act.

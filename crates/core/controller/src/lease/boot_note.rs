@@ -3,15 +3,14 @@
 use crate::Output;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use crate::fencing::Fencing;
-use crate::fencing::in_flight::PendingFences;
 use crate::lease::Lease;
 use crate::lease::self_reset::ResetCountdown;
 use crate::resources::Resources;
 use hearth_config::WatchdogDevice;
 use hearth_executor::{StartedResourceList, UnclearedFailure};
+use hearth_fencer::FenceTimeSlots;
 use hearth_ledger::{LazyText, Note};
-use hearth_types::{NodeIdentity, NodeName, ResourceId, Table};
+use hearth_types::{NodeIdentity, NodeName, ResourceId, Table, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -64,6 +63,15 @@ pub(crate) struct BootNote {
     /// Whether the groups that hold data were still waiting after the boot (R-MEM-12).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub blocks_data: bool,
+}
+
+/// What the next daemon of this boot must know about the fences that are under way.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct PendingFences {
+    /// This node's turns to fence the peer of its pair (R-PAIR-2).
+    pub turns: Option<FenceTimeSlots>,
+    /// The time until which a command may still switch each node off.
+    pub deadlines: BTreeMap<NodeName, Timestamp>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -124,10 +132,9 @@ impl Lease {
         cluster: &Cluster,
         resources: &Resources,
         fx: &mut Effects,
-        fencing: &Fencing,
+        ((may_fence, fence_target), pending_fences): ((bool, Option<NodeName>), PendingFences),
     ) {
         let knows_third_machine = !self.is_isolation_overruled && cluster.knows_third_machine();
-        let pending_fences = fencing.pending_fences(cluster);
         let has_changed = self.last_boot_note.as_ref().is_some_and(|last| {
             (last.knows_third_machine, last.blocks_data, &last.pending_fences)
                 != (knows_third_machine, self.blocks_data, &pending_fences)
@@ -147,7 +154,6 @@ impl Lease {
             started_resources.add_missing(&self.inherited_resources);
         }
 
-        let (may_fence, fence_target) = fencing.fencing_right().to_boot_note();
         let note = BootNote {
             started_resources,
             failures: self.failures.clone(),

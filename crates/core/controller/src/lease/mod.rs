@@ -18,7 +18,7 @@ pub(crate) mod rules;
 pub(crate) mod self_reset;
 pub(crate) mod watchdog;
 
-pub(crate) use boot_note::BootNote;
+pub(crate) use boot_note::{BootNote, PendingFences};
 pub(crate) use participation::Participation;
 
 use crate::cluster::Cluster;

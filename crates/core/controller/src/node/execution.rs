@@ -425,7 +425,12 @@ impl Node {
     /// Writes the boot note before all further outputs. The note stays dirty, because the rest of the input may change it.
     fn write_boot_note_now(&mut self) {
         self.fx.boot_note_dirty = true;
-        self.lease.write_boot_note(&self.cluster, &self.resources, &mut self.fx, &self.fencing);
+        self.lease.write_boot_note(
+            &self.cluster,
+            &self.resources,
+            &mut self.fx,
+            self.fencing.to_boot_note(&self.cluster),
+        );
         self.fx.boot_note_dirty = true;
     }
 }

@@ -498,7 +498,12 @@ impl Node {
         }
 
         self.agreement.poll_channels(context!(self, now));
-        self.lease.write_boot_note(&self.cluster, &self.resources, &mut self.fx, &self.fencing);
+        self.lease.write_boot_note(
+            &self.cluster,
+            &self.resources,
+            &mut self.fx,
+            self.fencing.to_boot_note(&self.cluster),
+        );
         if !is_idle || !self.idle.is_idle() {
             self.fencing.issue_fence_commands(context!(self, now), &self.resources, &mut self.lease);
             send_alerts(context!(self, now), self.epoch.wait_reason());
