@@ -14,6 +14,8 @@ use hearth_types::{AutoFailback, GroupSpec, Index, NodeName};
 /// The suitability of a node, apart from its score. A greater tier is better, and each field outweighs the later ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeTier {
+    /// The log index of the request that returns a group to this node, which has its newest data (R-TAKE-21).
+    data_return: Option<Index>,
     /// True unless the node is quarantined. It is also true for a quarantined owner, because a quarantine only keeps
     /// new groups away.
     is_not_quarantined: bool,
@@ -68,6 +70,8 @@ impl NodeTier {
     pub(crate) fn deficit(self, other: NodeTier) -> Option<TierDeficit> {
         if self >= other {
             None
+        } else if self.data_return != other.data_return {
+            other.data_return.map(TierDeficit::Request)
         } else if self.is_not_quarantined != other.is_not_quarantined {
             Some(TierDeficit::Quarantined)
         } else if self.reachable_pings != other.reachable_pings {
@@ -197,6 +201,8 @@ impl<'a> Eligibility<'a> {
     fn unconditional_tier(&self, node: &NodeName) -> NodeTier {
         let is_owner = self.owners.contains(&node);
         let matching_requests = || self.requests.iter().filter(|request| request.allows_node(node));
+        let newest_request =
+            |kind| matching_requests().filter(|request| request.kind() == kind).map(|request| request.index).max();
         let results =
             self.groups.iter().flat_map(|group| check_results(self.cluster_state, self.view, (group, node), false));
         // An unknown result must not evict a group, or a restart of the daemon would move it.
@@ -208,10 +214,8 @@ impl<'a> Eligibility<'a> {
         };
         NodeTier {
             reachable_pings: reachable_ping_count(self.cluster_state, node),
-            operator_move: matching_requests()
-                .filter(|request| request.kind() == PlacementKind::Move)
-                .map(|request| request.index)
-                .max(),
+            data_return: newest_request(PlacementKind::DataReturn),
+            operator_move: newest_request(PlacementKind::Move),
             priority,
             passed_checks,
             has_open_port: true,

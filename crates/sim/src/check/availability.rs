@@ -29,6 +29,8 @@ const AVAILABILITY_CHECK_INTERVAL: Duration = ms(100);
 pub struct AvailabilityChecker {
     next_check_at: Timestamp,
     down_since: BTreeMap<GroupId, Timestamp>,
+    /// The beginning of the latest outage in which each group has had a reason to wait for the node with its data.
+    awaited_node_in: BTreeMap<GroupId, Timestamp>,
     /// The nodes that had power at the last check. A fence device can change this without any scripted fault.
     powered_nodes: Vec<usize>,
     /// Nodes that have a duplicate on the network.
@@ -120,7 +122,10 @@ impl AvailabilityChecker {
             let head_start = down.first().filter(|_| site.is_pair()).map_or(Duration::ZERO, head_start_of);
             let placement_time = PLACEMENT_BATCH.1 * (groups.len() / PLACEMENT_BATCH.0) as u32;
             // Data waits for the node that used it last, in case that node becomes able to run it (R-TAKE-21).
-            let may_await_node = group.holds_data() && up.iter().any(|node| !can_host(*node));
+            if group.holds_data() && up.iter().any(|node| !can_host(*node)) {
+                self.awaited_node_in.insert(group.id.clone(), since);
+            }
+            let may_await_node = self.awaited_node_in.get(&group.id) == Some(&since);
             let return_time = if may_await_node { DATA_RETURN_TIME } else { Duration::ZERO };
             if site.now.since(since) > within + head_start + reset_time + placement_time + return_time {
                 let (id, name) = (&missing.id, site.name(*candidate));

@@ -32,8 +32,8 @@ pub struct QuarantineChecker {
     daemon_starts: u64,
     /// The times at which each node was lost.
     loss_times: BTreeMap<usize, Vec<Timestamp>>,
-    /// The nodes that have started nothing since their last counted loss. A boot that ends before the node has joined is no new loss.
-    counted_losses: BTreeSet<usize>,
+    /// The losses that were counted, as node and incarnation.
+    counted_losses: BTreeSet<(usize, u64)>,
     /// The incarnation of every node at the first counted loss.
     incarnations: Vec<u64>,
 }
@@ -67,7 +67,6 @@ impl Checker for QuarantineChecker {
                 self.check_early_retry(site, *node, &spec.id, reporter);
                 self.check_quarantined_node(site, *node, &spec.id, reporter);
                 self.count_loss(site, *node, &spec.id);
-                self.counted_losses.remove(node);
                 self.owner.insert(spec.id.clone(), *node);
             }
             Observation::OpEnded { node, op, outcome } if op.action == OpAction::Start => {
@@ -102,7 +101,7 @@ impl QuarantineChecker {
     fn count_loss(&mut self, site: &Site, node: usize, resource: &ResourceId) {
         let Some(previous) = self.owner.get(resource).copied().filter(|previous| *previous != node) else { return };
         let host = &site.hosts[previous];
-        if host.is_responsive() || !self.counted_losses.insert(previous) {
+        if host.is_responsive() || !self.counted_losses.insert((previous, host.incarnation)) {
             return;
         }
 

@@ -197,7 +197,9 @@ impl Dc {
                 self.flap_damping.record_failure_expiry(cx.now, resource, node)
             }
             // An operator who moves a group to a node trusts that node again.
-            Entry::Move { to: Some(node), .. } => drop(self.flap_damping.losses.remove(node)),
+            Entry::Move { to: Some(node), by, .. } if by != hearth_cib::DATA_RETURN_AUTHOR => {
+                drop(self.flap_damping.losses.remove(node))
+            }
             Entry::Clear { subject: ClearSubject::All, .. } => self.flap_damping = FlapDamping::default(),
             Entry::Clear { subject, .. } => {
                 let cleared = cleared_resources(cx.cluster, subject);

@@ -86,8 +86,11 @@ impl Dc {
             let mut members = state.model.group(group).into_iter().flat_map(|spec| state.included_members(spec));
             members.all(|member| state.is_started(&member.id, &owner.node))
         };
+        // While this node still expects a return, it would request that return again at once.
         let returns = state.placements.iter().filter(|(group, placement)| {
-            placement.kind() == PlacementKind::DataReturn && state.assignments.contains_key(*group)
+            placement.kind() == PlacementKind::DataReturn
+                && state.assignments.contains_key(*group)
+                && !cluster.data_owners().contains_key(*group)
         });
         let ends = Vec::from_iter(returns.map(|(group, placement)| (group.clone(), placement.index)));
         // A dependent is not assigned while another group is still making room for it.

@@ -162,6 +162,24 @@ fn r_take_21_data_does_not_return_to_a_node_that_was_confirmed_as_off() {
     ));
 }
 
+/// Harm: the return counts as an operator's move, so a node that keeps crashing is never quarantined.
+#[test]
+fn r_take_21_the_return_does_not_forget_the_losses_of_a_node() {
+    let crashes = "power-off b; run 2s; start b; run 3s; ".repeat(3);
+    play(&format!("cluster a b; {GROUPS}; {OWNED_BY_B}; {crashes}expect event node-left-out of b; expect /srv on b"));
+}
+
+/// Harm: the DC requests and ends the return of a running group hundreds of times a second.
+#[test]
+fn r_take_21_the_return_of_a_group_that_is_already_there_is_requested_once() {
+    play(
+        "cluster a b c; group c Filesystem::/dev/sdb1::/srv::ext4; begin; freeze c; run 800ms; thaw c; run 5s; expect /srv on c",
+    );
+    play(
+        "cluster a b c; group c Filesystem::/dev/sdb1::/srv::ext4; start a; start b; start c; unwatched 200ms; freeze c; run 800ms; thaw c; run 5s; expect /srv on c",
+    );
+}
+
 #[test]
 fn r_take_21_the_return_does_not_pin_a_group() {
     let returned = format!("cluster a b; {GROUPS}; {OWNED_BY_B}; power-off b; run 3s");
