@@ -1,18 +1,20 @@
 //! Packet framing and authentication (R-WIRE-1).
 //!
 //! A packet consists of the magic number, the wire version, the key index, the path number, a checksum of the cluster
-//! name, the payload and a tag. An encrypted payload is preceded by a checksum of the sender's name.
+//! name, the payload and a tag. An encrypted payload is preceded by a checksum of the sender's name. With a method that only
+//! signs, the data of a segment is encrypted inside the payload, so that a node that cannot decrypt it can still ignore it.
 
 use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use hearth_types::{LinkId, NodeName};
 use serde::{Deserialize, Serialize};
 
 use crate::key::{AuthMethod, KeyState};
-use crate::message::Message;
+use crate::message::{Message, Segment};
 use crate::v2::MessageV2;
 use crate::{NEWEST_VERSION, OLDEST_VERSION};
 
@@ -38,6 +40,8 @@ pub const MAX_PAYLOAD: usize = MAX_PACKET - HEADER_LENGTH - MAX_TAG_LENGTH;
 
 /// The length in bytes of the checksum that replaces a name.
 const NAME_CHECKSUM_LENGTH: usize = 4;
+/// The length in bytes of the prefix that [`with_nonce`] adds.
+const NONCE_LENGTH: usize = 32;
 /// The wire version whose heartbeats contain every name in full.
 const VERSION_1: u8 = 1;
 const VERSION_OFFSET: usize = 4;
@@ -177,6 +181,12 @@ fn encode_message(version: u8, message: &Message, out: &mut Vec<u8>) -> bool {
     .is_ok()
 }
 
+/// Returns the data of a segment behind the numbers that identify it, so that equal fragments are encrypted differently.
+fn with_nonce(segment: &Segment) -> Vec<u8> {
+    let numbers = [segment.incarnation.0, segment.to_incarnation.0, segment.session, segment.number];
+    [numbers.map(u64::to_be_bytes).as_flattened(), &segment.bytes].concat()
+}
+
 /// Returns advice for the operator on how to make this daemon accept wire versions above `newest`.
 fn upgrade_remedy(newest: u8) -> &'static str {
     if newest < NEWEST_VERSION { "remove `wire_version` from ha.cf on this node" } else { "upgrade this node" }
@@ -210,6 +220,8 @@ pub struct KeyRing {
     signing_index: u8,
     signer: KeyState,
     keys: BTreeMap<u8, KeyState>,
+    /// The ciphers for the data of segments, for each secret key whose method does not encrypt the whole payload.
+    segment_ciphers: BTreeMap<u8, KeyState>,
 }
 
 impl fmt::Debug for KeyRing {
@@ -230,10 +242,14 @@ impl KeyRing {
         signing_index: u8,
         keys: impl IntoIterator<Item = (u8, AuthMethod, Vec<u8>)>,
     ) -> Result<KeyRing, KeyRingError> {
-        let mut states = BTreeMap::new();
+        let (mut states, mut segment_ciphers) = (BTreeMap::new(), BTreeMap::new());
         for (index, method, text) in keys {
-            let state = KeyState::new(method, &text, cluster_name.as_bytes()).ok_or(KeyRingError::BadKey(index))?;
-            states.insert(index, state);
+            let prepare =
+                |method| KeyState::new(method, &text, cluster_name.as_bytes()).ok_or(KeyRingError::BadKey(index));
+            states.insert(index, prepare(method)?);
+            if method.authenticates() && !method.encrypts() {
+                segment_ciphers.insert(index, prepare(AuthMethod::AesSiv)?);
+            }
         }
         let signer = states.get(&signing_index).ok_or(KeyRingError::NoSigningKey(signing_index))?.clone();
         Ok(KeyRing {
@@ -243,6 +259,7 @@ impl KeyRing {
             signing_index,
             signer,
             keys: states,
+            segment_ciphers,
         })
     }
 
@@ -273,7 +290,7 @@ impl KeyRing {
     pub fn seal(&self, version: u8, link: LinkId, message: &Message, out: &mut Vec<u8>) -> Result<(), OversizeError> {
         let version = version.clamp(OLDEST_VERSION, self.max_version);
         let header_length = self.write_header(version, link, message.sender(), out);
-        let is_encoded = encode_message(version, message, out);
+        let is_encoded = encode_message(version, self.encrypt_segment(message).as_ref().unwrap_or(message), out);
 
         let length = out.len() - header_length;
         let max_length = match message {
@@ -287,6 +304,27 @@ impl KeyRing {
 
         self.signer.sign(header_length, out);
         Ok(())
+    }
+
+    /// Returns a copy of a segment with its data encrypted, or `None` if the message is sent as it is.
+    fn encrypt_segment(&self, message: &Message) -> Option<Message> {
+        let Message::Segment(segment) = message else { return None };
+        let cipher = self.segment_ciphers.get(&self.signing_index).filter(|_| segment.is_encrypted == Some(true))?;
+        let mut bytes = with_nonce(segment);
+        cipher.sign(NONCE_LENGTH, &mut bytes);
+        Some(Message::Segment(Arc::new(Segment { bytes: bytes.split_off(NONCE_LENGTH), ..Segment::clone(segment) })))
+    }
+
+    /// Decrypts the data of a segment that has arrived under the key `index`. Returns `None` if that fails.
+    fn decrypt_segment(&self, index: u8, mut message: Message) -> Option<Message> {
+        if let (Message::Segment(segment), Some(cipher)) = (&mut message, self.segment_ciphers.get(&index))
+            && segment.is_encrypted == Some(true)
+        {
+            let bytes = with_nonce(segment);
+            let (encrypted, tag) = bytes.split_at(bytes.len() - cipher.method().tag_length());
+            Arc::make_mut(segment).bytes = cipher.open(NONCE_LENGTH, encrypted, tag)?.into_owned();
+        }
+        Some(message)
     }
 
     /// Replaces the contents of `out` with the bytes that precede the payload, and returns their length.
@@ -314,6 +352,7 @@ impl KeyRing {
         if decoder.position() != payload.len() {
             return Err(PacketError::Malformed);
         }
+        let message = message.and_then(|message| self.decrypt_segment(bytes[KEY_OFFSET], message));
         Ok((link, message.ok_or(PacketError::Malformed)?))
     }
 

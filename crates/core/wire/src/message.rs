@@ -380,6 +380,10 @@ pub struct Segment {
     #[n(11)]
     #[serde(rename = "mark")]
     pub write_counter: Option<u64>,
+    /// True if `bytes` is encrypted inside the packet (R-WIRE-2). `None` means that the sender cannot decrypt segments.
+    #[n(12)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_encrypted: Option<bool>,
 }
 
 impl Segment {

@@ -355,6 +355,7 @@ mod tests {
             to_session: None,
             wants_response: false,
             write_counter: None,
+            is_encrypted: None,
         };
         let promise = Message::Segment(Arc::new(promise));
         let device = hearth_config::FenceDevice {

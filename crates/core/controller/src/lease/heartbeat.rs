@@ -97,7 +97,7 @@ impl Lease {
             stall_us: stall.as_micros().min(u128::from(u32::MAX)) as u32,
             gated_addresses: if gated { encode_address_list(held.iter()) } else { Vec::new() },
             unservable_resources: encode_address_list(
-                cluster.connectivity().unservable_resources(now, timing.carrier_grace).iter(),
+                cluster.connectivity().public_unservable_resources(now, timing.carrier_grace).iter(),
             ),
             ping_counts,
             wants_response: self.needs_immediate_response(cluster, now),

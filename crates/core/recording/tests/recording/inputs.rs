@@ -79,6 +79,7 @@ fn kind_index(input: &Input) -> usize {
 
 fn segment(node: &NodeName, number: u64, bytes: Vec<u8>, flag: bool) -> Segment {
     Segment {
+        is_encrypted: flag.then_some(true),
         from: node.clone(),
         incarnation: Incarnation(number),
         to: "b".into(),

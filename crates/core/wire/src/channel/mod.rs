@@ -13,6 +13,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::message::Segment;
 
+mod outcome;
+
+pub use outcome::{ReceiveOutcome, SendError, SessionBreak};
+
 /// The maximum number of message bytes in one segment. The other fields (two names of up to 64 bytes, and numbers) stay
 /// below [`crate::MAX_PAYLOAD`] - 1000 = 357 bytes.
 pub const MAX_FRAGMENT: usize = 1000;
@@ -47,37 +51,6 @@ const ACK_BURST_WINDOW: Duration = Duration::from_millis(1);
 /// [`MIN_RTO`], so real retransmissions are still acknowledged.
 const DUPLICATE_WINDOW: Duration = Duration::from_millis(10);
 
-/// The reason why the channel rejected a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SendError {
-    /// The queue would exceed [`MAX_QUEUED`] bytes. The caller should wait, or reset the channel.
-    #[error("the channel is full")]
-    Full,
-    /// The message is longer than [`MAX_MESSAGE`], so it will never be accepted.
-    #[error("the message is too long for the channel")]
-    TooLong,
-}
-
-/// The reason why a session ended. Its undelivered messages are lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SessionBreak {
-    /// The peer started a new session.
-    PeerReset,
-    /// The peer sent a message longer than [`MAX_MESSAGE`], or acknowledged a fragment that was never sent.
-    ProtocolViolation,
-}
-
-/// The result of receiving a segment.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReceiveOutcome {
-    /// Set if the segment ended the session, in which case `messages` is empty.
-    pub session_break: Option<SessionBreak>,
-    /// True if a session was opened. Earlier messages may have been lost, so the caller must call `reconnected`.
-    pub session_opened: bool,
-    /// The messages that the segment completed, in order.
-    pub messages: Vec<Vec<u8>>,
-}
-
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Fragment {
     bytes: Vec<u8>,
@@ -103,6 +76,9 @@ pub struct Channel {
     /// The newest session that the peer has reported.
     #[serde(rename = "heard_session")]
     peer_session: Option<u64>,
+    /// True if the peer can decrypt segments. Data is sent only after a segment of the peer has shown whether it can.
+    #[serde(default)]
+    peer_decrypts: bool,
     /// True if both sides have confirmed the pair of `session` and `peer_session`.
     open: bool,
 
@@ -165,6 +141,7 @@ impl Channel {
             peer_incarnation,
             session,
             peer_session: None,
+            peer_decrypts: false,
             open: false,
             send_queue: VecDeque::new(),
             in_flight: VecDeque::new(),
@@ -301,6 +278,7 @@ impl Channel {
             return received;
         }
 
+        self.peer_decrypts = segment.is_encrypted.is_some();
         if self.peer_session.is_none_or(|newest| segment.session > newest) {
             self.peer_session = Some(segment.session);
             if self.open {
@@ -531,6 +509,7 @@ impl Channel {
             number,
             acknowledged: self.received_up_to,
             ends_message,
+            is_encrypted: Some(self.peer_decrypts && !bytes.is_empty()),
             bytes,
             session: self.session,
             to_session: self.peer_session,

@@ -179,6 +179,7 @@ impl Endpoint {
             to_session: Some(self.channel.session),
             wants_response: false,
             write_counter: None,
+            is_encrypted: None,
         }
     }
 

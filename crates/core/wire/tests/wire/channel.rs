@@ -236,7 +236,7 @@ proptest! {
             let segment = Segment {
                 from: endpoint_name(1), incarnation: Incarnation(1), to: endpoint_name(0), to_incarnation: Incarnation(1),
                 number: number >> (number % 64), acknowledged: acknowledged >> (acknowledged % 64), ends_message,
-                bytes: vec![0; length], session, to_session: Some(to_session), wants_response: ends_message, write_counter: None,
+                bytes: vec![0; length], is_encrypted: None, session, to_session: Some(to_session), wants_response: ends_message, write_counter: None,
             };
             local.receive(Timestamp(5), &segment);
             local.poll(Timestamp(5), &mut out);
@@ -489,4 +489,24 @@ fn a_message_is_pending_until_it_is_acknowledged() {
     assert!(!net.endpoints[0].channel.is_first_transmission(&retransmitted[0]));
     net.run_until_idle();
     assert_eq!(pending(&net), [false; 5]);
+}
+
+/// Harm: data travels in clear text; or a node that is not upgraded yet gets data that it cannot read.
+#[test]
+fn data_is_encrypted_from_the_first_fragment_unless_the_peer_cannot_decrypt() {
+    for can_decrypt in [true, false] {
+        let (now, mut ends) = (Timestamp(1), [new_channel(0, 1, 1, 1), new_channel(1, 1, 1, 1)]);
+        let mut flags = Vec::new();
+        for from in [0, 1].repeat(4) {
+            let _ = ends[0].send(b"password".to_vec());
+            let mut segments = Vec::new();
+            ends[from].poll(now, &mut segments);
+            for mut segment in segments {
+                flags.extend(segment.is_encrypted.filter(|_| !segment.bytes.is_empty()));
+                segment.is_encrypted.take_if(|_| from == 1 && !can_decrypt);
+                ends[1 - from].receive(now, &segment);
+            }
+        }
+        assert!(!flags.is_empty() && flags.iter().all(|flag| *flag == can_decrypt), "{flags:?}");
+    }
 }

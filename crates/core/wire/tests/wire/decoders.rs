@@ -136,11 +136,11 @@ fn segments_from_newer_and_older_releases_are_decoded() {
     let Message::Segment(expected) = sample_segment(3) else { unreachable!() };
     let mut expected = Arc::unwrap_or_clone(expected);
     let encoded = minicbor::to_vec(&expected).expect("encodes");
-    // Fields are encoded as an array. Extend its 12 elements to 14, including a nested unknown value.
+    // Fields are encoded as an array. Extend its 12 elements to 15, including a nested unknown value.
     assert_eq!(encoded[0], 0x80 + 12);
     let mut newer = encoded.clone();
-    newer[0] = 0x80 + 14;
-    newer.extend([0xA1, 0x01, 0x82, 0x61, b'x', 0xF6, 0x05]);
+    newer[0] = 0x80 + 15;
+    newer.extend([0xF6, 0xA1, 0x01, 0x82, 0x61, b'x', 0xF6, 0x05]);
     assert_eq!(minicbor::decode::<Segment>(&newer).expect("skips"), expected);
 
     // An older sender lacks `to_session` (9 bytes), `wants_response` (1 byte) and `write_counter` (9 bytes).

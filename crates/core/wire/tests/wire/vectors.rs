@@ -6,8 +6,8 @@
 use crate::samples::{sample_heartbeat, sample_heartbeat_v2, sample_segment, test_key_ring};
 use hearth_types::LinkId;
 use hearth_wire::{
-    AuthMethod, HEADER_LENGTH, KeyRing, MAX_HEARTBEAT_PACKET, Message, SequenceWindow, SerialReceiver, SerialSender,
-    claimed_sender,
+    AuthMethod, HEADER_LENGTH, KeyRing, MAX_HEARTBEAT_PACKET, Message, Segment, SequenceWindow, SerialReceiver,
+    SerialSender, claimed_sender,
 };
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -135,6 +135,7 @@ fn packet_vectors() -> Vec<(String, Vec<u8>)> {
         ("content behind the message", packet_with_payload(&trailing)),
         ("heartbeat that says the version in use, in version 1", sealed_packet(&home, &newer)),
         ("heartbeat in version 2", sealed_in_version(2, &home, &newer)),
+        ("encrypted segment", sealed_packet(&home, &encrypted_segment(1))),
         ("segment in version 2", sealed_in_version(2, &home, &sample_segment(20))),
         (
             "heartbeat of version 1 in version 2",
@@ -172,6 +173,30 @@ fn r_wire_2_an_encrypted_packet_hides_names_and_detects_tampering() {
     assert_eq!(claimed_sender(&packet, &["node-alpha".into(), "node-beta".into()]), Some(message.sender().clone()));
     assert_eq!(claimed_sender(&packet, &["node-beta".into()]), None);
     assert!(test_key_ring("away", 5).open(&packet).is_err());
+}
+
+fn encrypted_segment(number: u64) -> Message {
+    let Message::Segment(segment) = sample_segment(0) else { unreachable!() };
+    let bytes = b"password=walnut".to_vec();
+    Message::Segment(Segment { bytes, number, is_encrypted: Some(true), ..Segment::clone(&segment) }.into())
+}
+
+/// Harm: a client on the service network reads the parameters of the resources.
+#[test]
+fn r_wire_2_every_secret_key_hides_the_data_of_a_segment() {
+    for (key, method) in AUTH_METHODS {
+        let (ring, message) = (test_key_ring("home", key), encrypted_segment(1));
+        let packet = sealed_packet(&ring, &message);
+        assert_eq!(test_key_ring("home", 1).open(&packet), Ok((LinkId(1), message)), "{method}");
+        assert_eq!(packet.windows(6).any(|text| text == b"walnut"), method == "crc", "{method}");
+    }
+
+    let data = |number| {
+        let packet = sealed_packet(&test_key_ring("home", 1), &encrypted_segment(number));
+        let Ok(Message::Segment(segment)) = minicbor::decode(&packet[HEADER_LENGTH..]) else { unreachable!() };
+        segment.bytes.clone()
+    };
+    assert_ne!(data(1), data(2), "an eavesdropper can tell that a fragment was repeated");
 }
 
 /// Harm: during a rolling upgrade, nodes cannot read each other's heartbeats. Every release must decode the packets of

@@ -42,3 +42,21 @@ fn a_service_with_a_broken_script_does_not_move_after_a_restart_of_the_daemon() 
     assert_eq!(cluster.nodes_running("db"), [A]);
     cluster.assert_no_violations();
 }
+
+/// Harm: a node that lacks a script broadcasts the script's password; or the DC does not learn that the script is missing.
+#[test]
+fn a_missing_script_is_reported_without_its_arguments() {
+    use crate::stories::cluster::{A, B, IP, TestCluster, address, group, ms, script};
+    let name = "share::ops::walnut";
+    for lacking in [A, B] {
+        let mut cluster = TestCluster::new(2, vec![group(&["a"], vec![address(IP), script(name)])]);
+        cluster.start_all();
+        cluster.run(ms(3000));
+        cluster
+            .feed_input(lacking, hearth_controller::Input::AddressInterface { resource: name.into(), interface: None });
+        cluster.run(ms(1000));
+        assert_eq!(cluster.last_heartbeat(lacking).unwrap().unservable_resources, ["share::".into()]);
+        let state = cluster.site.hosts[A].controller.as_ref().unwrap().cluster_state().unwrap();
+        assert!(state.nodes[&cluster.site.layout.names[lacking]].unservable_resources.contains(&name.into()));
+    }
+}

@@ -58,6 +58,7 @@ pub(crate) fn list_segment(from: NodeName, bytes: Vec<u8>) -> Segment {
         to_session: None,
         wants_response: false,
         write_counter: None,
+        is_encrypted: None,
     }
 }
 

@@ -389,6 +389,11 @@ impl Connectivity {
         self.ports.get(interface).is_some_and(|port| port.carrier == Carrier::Down && now.since(port.since) >= duration)
     }
 
+    /// Returns the unservable resources as a heartbeat names them.
+    pub(crate) fn public_unservable_resources(&self, now: Timestamp, grace: Duration) -> BTreeSet<ResourceId> {
+        super::address_names::without_arguments(self.unservable_resources(now, grace), self.scripts.missing_scripts())
+    }
+
     /// Returns the resources that this node could not serve (R-MEM-7). These are missing scripts, and virtual IPs whose
     /// interface is missing, has been without carrier for `grace`, or has not settled yet.
     pub(crate) fn unservable_resources(&self, now: Timestamp, grace: Duration) -> BTreeSet<ResourceId> {

@@ -74,6 +74,7 @@ pub fn sample_segment(length: usize) -> Message {
         to_session: Some(u64::MAX),
         wants_response: true,
         write_counter: Some(u64::MAX),
+        is_encrypted: None,
     }))
 }
 
