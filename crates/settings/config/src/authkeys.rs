@@ -6,6 +6,7 @@ use crate::report::{Report, closest_match, error, warning};
 use crate::{Diagnostic, Key, KeyMethod, Keys, Sources, quotes, weak_keys};
 use alloc::collections::BTreeMap;
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 
@@ -17,15 +18,17 @@ const KEY_METHODS: [(&str, KeyMethod); 5] = [
     ("crc", KeyMethod::Crc),
 ];
 
-/// Parses authkeys. The result is valid only if no error was reported.
-pub(crate) fn parse(sources: &Sources, report: &mut Report) -> Keys {
+/// The fewest characters of a key that cannot be guessed from a captured packet.
+const MIN_KEY_LENGTH: usize = 16;
+
+/// Parses authkeys. The result is valid only if no error was reported. `is_exposed` is true if strangers may be able to
+/// reach a heartbeat path, so that the keys must be secret.
+pub(crate) fn parse(sources: &Sources, is_exposed: bool, report: &mut Report) -> Keys {
     let mut keys = Keys { signing: 0, keys: BTreeMap::new() };
     let path = sources.path("authkeys");
     let Some(text) = &sources.authkeys else {
-        report.push(error("missing-file", None, format!("{path} does not exist")).help(format!(
-            "create it: (umask 077; printf 'auth 1\\n1 sha256 %s\\n' \"$(head -c 32 /dev/urandom | sha256sum | cut \
-             -c1-64)\" > {path}), and copy it to the other node"
-        )));
+        let help = format!("create it: {}, and copy it to the other node", new_key_command(&path));
+        report.push(error("missing-file", None, format!("{path} does not exist")).help(help));
         return keys;
     };
 
@@ -58,13 +61,43 @@ pub(crate) fn parse(sources: &Sources, report: &mut Report) -> Keys {
                         .help("write the number of a key: auth 1"),
                 ),
             }
-        } else {
-            parse_key_line(text, &words, &mut seen, &mut keys, report);
+        } else if let Some(method) = parse_key_line(text, &words, &mut seen, &mut keys, report).filter(|_| is_exposed) {
+            check_secrecy(method, &words, &path, report);
         }
     }
 
     select_signing_key(signing, &path, &mut keys, report);
     keys
+}
+
+fn new_key_command(path: &str) -> String {
+    format!(
+        "(umask 077; printf 'auth 1\\n1 sha256 %s\\n' \"$(head -c 32 /dev/urandom | sha256sum | cut -c1-64)\" > {path})"
+    )
+}
+
+/// Refuses a key line with which a stranger could join the cluster and run commands as root, and warns of a short key.
+///
+/// resources/packaging/scripts/guard recognises these errors by their capitalised words.
+fn check_secrecy(method: KeyMethod, words: &[Word<'_>], path: &str, report: &mut Report) {
+    let diagnostic = match words.get(2).filter(|_| method != KeyMethod::Crc) {
+        None if words.len() == 2 => error("crc", words[1].span.clone(), "crc AUTHENTICATES NOTHING"),
+        Some(key) if weak_keys::is_guessable(key.text) => {
+            error("published-key", key.span.clone(), "THIS KEY IS PUBLIC OR EASILY GUESSED")
+        }
+        Some(key) if key.text.chars().count() < MIN_KEY_LENGTH => {
+            let title =
+                format!("a key of fewer than {MIN_KEY_LENGTH} characters can be guessed from a captured packet");
+            let help = "the health is `degraded` until you run `hearth key rotate`";
+            return report.push(warning("short-key", key.span.clone(), title).help(help));
+        }
+        _ => return,
+    };
+    report.push(diagnostic.label("any machine on the network could become root on every node").help(format!(
+        "run `hearth key rotate` if the cluster is running. Otherwise write a new key, and copy the file to all nodes: {}. If \
+         only the nodes can reach the heartbeat interfaces, as with a direct cable, you can add `trusted_network yes` to ha.cf instead",
+        new_key_command(path)
+    )));
 }
 
 /// Splits the first word as Heartbeat did, which read `auth1` as `auth 1` and `1sha1 KEY` as `1 sha1 KEY`.
@@ -120,26 +153,27 @@ fn select_signing_key(signing: Option<(u8, Range<usize>)>, path: &str, keys: &mu
     keys.signing = number;
 }
 
-/// Parses a line of the form `NUMBER METHOD KEY`. `seen` holds the offset of each key number so far.
+/// Parses a line of the form `NUMBER METHOD KEY`. `seen` holds the offset of each key number so far. Returns the method
+/// if the line defines a key.
 fn parse_key_line(
     text: &str,
     words: &[Word<'_>],
     seen: &mut BTreeMap<u8, usize>,
     keys: &mut Keys,
     report: &mut Report,
-) {
+) -> Option<KeyMethod> {
     let first = &words[0];
     let span = &first.span;
     let Some(number) = first.text.parse::<u8>().ok().filter(|number| *number <= 15) else {
         if report.count_if_suppressed("bad-key-number") {
-            return;
+            return None;
         }
         let diagnostic =
             error("bad-key-number", first.span.clone(), "a line must begin with `auth` or with a number from 0 to 15");
         // The author may have written `auth: 1` or `auth=1`.
         let is_auth = first.text.get(..4).is_some_and(|prefix| prefix.eq_ignore_ascii_case("auth"));
         report.push(diagnostic.help(if is_auth { "write: auth 1" } else { "write: 1 sha256 KEY" }));
-        return;
+        return None;
     };
 
     let Some(method) = words.get(1) else {
@@ -147,11 +181,12 @@ fn parse_key_line(
             error("empty-value", first.span.clone(), format!("key {number} has no method"))
                 .help(format!("write: {number} sha256 KEY")),
         );
-        return;
+        return None;
     };
     let method_entry = KEY_METHODS.iter().find(|(name, _)| method.text.eq_ignore_ascii_case(name));
     let Some(kind) = method_entry.map(|(_, kind)| *kind) else {
-        return report.push(bad_method_error(method, method.text, words.len()));
+        report.push(bad_method_error(method, method.text, words.len()));
+        return None;
     };
 
     let key = words.get(2).map_or("", |word| word.text);
@@ -160,35 +195,19 @@ fn parse_key_line(
             error("crc-with-key", method.span.clone(), "the method `crc` is only a checksum and takes no key")
                 .help(format!("write: {number} sha256 KEY")),
         ),
-        (KeyMethod::Crc, true) => report.push(
-            warning(
-                "crc",
-                method.span.clone(),
-                "crc AUTHENTICATES NOTHING: anyone who can reach the heartbeat port can control this cluster",
-            )
-            .help("use sha256 with a secret key"),
-        ),
+        (KeyMethod::Crc, true) => {}
         (_, true) => {
             report.push(
                 error("empty-value", method.span.clone(), format!("`{}` must be followed by a key", method.text))
                     .help(format!("write: {number} {} KEY", method.text)),
             );
-            return;
+            return None;
         }
         (KeyMethod::Sha1 | KeyMethod::Md5, false) => report.push(
             warning("weak-method", method.span.clone(), format!("{} is outdated", method.text))
                 .help("sha256 is better: add it as a new key on all nodes, then switch `auth`"),
         ),
         (KeyMethod::Sha256 | KeyMethod::AesSiv, false) => {}
-    }
-
-    if kind != KeyMethod::Crc && weak_keys::is_guessable(key) {
-        let diagnostic = warning("published-key", words[2].span.clone(), "THIS KEY IS PUBLIC OR EASILY GUESSED")
-            .label("it is a published example or a placeholder");
-        report.push(diagnostic.help(
-            "anyone who can reach the heartbeat port can control this cluster: put the same random key on every node, \
-             such as the output of: head -c 32 /dev/urandom | sha256sum",
-        ));
     }
 
     if let Some(word) = words.get(2).filter(|word| quotes::strip_quotes(word.text).is_some()) {
@@ -209,6 +228,7 @@ fn parse_key_line(
         report.push(diagnostic.help("give the new key another number"));
     }
     keys.keys.insert(number, Key { method: kind, text: key.into() });
+    Some(kind)
 }
 
 /// Returns true for names such as `sha512`, `sha-256` and `sha2`.

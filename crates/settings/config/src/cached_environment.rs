@@ -97,6 +97,10 @@ impl Environment for CachedEnvironment<'_> {
         *self.is_local.borrow_mut().entry(address).or_insert_with(|| self.inner.is_local_address(address))
     }
 
+    fn permission_errors(&self) -> Vec<(String, String)> {
+        self.inner.permission_errors()
+    }
+
     fn can_mount(&self, fstype: &str) -> bool {
         self.inner.can_mount(fstype)
     }

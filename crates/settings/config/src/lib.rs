@@ -176,9 +176,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
         pings::check_ping_targets(&mut file, &groups, environment, &mut ha_cf_report);
     }
 
-    let mut authkeys_report = Report::new(FileKind::Authkeys);
-    let keys = authkeys::parse(sources, &mut authkeys_report);
-
+    let (keys, authkeys_report) = check_access(sources, environment, &mut file, &mut ha_cf_report);
     let diagnostics = collect_diagnostics(sources, [ha_cf_report, haresources_report, crm_report, authkeys_report]);
     let failed = diagnostics.iter().any(|diagnostic| diagnostic.level == Level::Error);
 
@@ -201,6 +199,23 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     };
     interface_names.apply_to(&mut config);
     ParseResult { config: (!failed).then_some(config), diagnostics }
+}
+
+/// Parses authkeys, and reports the keys and files with which others could control the cluster. Returns the keys and their report.
+fn check_access(
+    sources: &Sources,
+    environment: &dyn Environment,
+    file: &mut ha_cf::HaCf,
+    ha_cf_report: &mut Report,
+) -> (Keys, Report) {
+    let mut report = Report::new(FileKind::Authkeys);
+    let is_exposed = !file.trusts_network && file.cluster.heartbeat_paths.iter().any(|path| path.baud().is_none());
+    let keys = authkeys::parse(sources, is_exposed, &mut report);
+    file.cluster.has_short_key = report.diagnostics.iter().any(|diagnostic| diagnostic.code == "short-key");
+    for (problem, command) in environment.permission_errors() {
+        ha_cf_report.push(report::error("insecure-file", None, problem).help(alloc::format!("run: {command}")));
+    }
+    (keys, report)
 }
 
 /// Merges the reports of ha.cf, haresources, resources.crm and authkeys.

@@ -78,6 +78,11 @@ pub trait Environment {
     fn read_file(&self, path: &str) -> Result<String, String>;
     /// Returns true if the local node has this address.
     fn is_local_address(&self, address: IpAddr) -> bool;
+    /// Returns each file or directory through which other users could run commands as root, as a description and the command that
+    /// fixes it. This covers the configuration and every file that an earlier query has found.
+    fn permission_errors(&self) -> Vec<(String, String)> {
+        Vec::new()
+    }
     /// Returns true if this node can mount file systems of this type, or if that cannot be determined.
     fn can_mount(&self, _fstype: &str) -> bool {
         true

@@ -30,7 +30,7 @@ pub(crate) fn run(bytes: &[u8]) {
 
     if let Ok(FileOperation::Check(files) | FileOperation::Store(_, files)) = serde_json::from_slice(bytes) {
         let (ha_cf, haresources, crm) = (files.ha_cf, files.haresources, files.crm);
-        let (authkeys, authkeys_mode) = (Some("auth 1\n1 sha256 0123456789abcdef\n".to_owned()), Some(0o600));
+        let (authkeys, authkeys_mode) = (Some("auth 1\n1 sha256 7a1f0c5d9e3b2a48\n".to_owned()), Some(0o600));
         let sources = Sources { ha_cf, haresources, crm, authkeys, authkeys_mode, ..Sources::default() };
         hearth_config::parse(&sources, &FullyInstalledHost);
     }

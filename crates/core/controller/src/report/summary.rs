@@ -119,7 +119,12 @@ impl ReportContext<'_> {
             headline.details.insert(0, format!("{refusal}."));
         }
 
-        let notices = [self.fence_notice(), maintenance_notice(self.cluster), self.cluster.undecoded_model_note()];
+        let short_key = self.cluster.config().cluster.has_short_key.then(|| {
+            "A key in authkeys is short enough to be guessed from a captured packet. Run `hearth key rotate`."
+                .to_owned()
+        });
+        let notices =
+            [short_key, self.fence_notice(), maintenance_notice(self.cluster), self.cluster.undecoded_model_note()];
         for notice in notices.into_iter().flatten() {
             if headline.health == Health::Ok {
                 headline.health = Health::Degraded;

@@ -144,8 +144,11 @@ pub(super) fn make_plan(
     require_complete(&translation)?;
 
     let mut changes = translation.changes();
-    let authkeys = (from != OldManager::Heartbeat).then(|| new_authkeys(&translation)).transpose()?;
-    let files: Vec<OutputFile> = translation.files.into_iter().chain(authkeys).collect();
+    let mut authkeys = new_authkeys(&translation)?;
+    if from == OldManager::Heartbeat {
+        authkeys.name = super::node::STAGED_KEYS.to_owned();
+    }
+    let files: Vec<OutputFile> = translation.files.into_iter().chain([authkeys]).collect();
     let inspections = require_all_nodes(nodes, &files)?;
     let inspection = &inspections[0];
     hearth_runtime::secrets::collect_names(inspection.groups.iter().map(|group| &group.name));
@@ -186,6 +189,7 @@ pub(super) fn make_plan(
         );
     }
     if from == OldManager::Heartbeat {
+        text.push_str("  authkeys will get a new key. The old file is kept as authkeys.heartbeat, for --undo.\n");
         text.push_str(&describe_script_changes(nodes, inspection, &mut changes)?);
         if inspection.data_wait.is_some() && accepted.iter().any(|name| name == UNFENCED_TAKEOVER) {
             text.push_str(

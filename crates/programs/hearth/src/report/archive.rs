@@ -94,4 +94,4 @@ impl ReportArchive {
     }
 }
 
-const CONTAINS_SECRET_REASON: &str = "it contains a key or password that cannot be masked";
+const CONTAINS_SECRET_REASON: &str = "it contains a key, a password or an argument of a script that cannot be masked";

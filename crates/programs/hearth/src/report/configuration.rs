@@ -2,7 +2,7 @@
 
 use super::archive::{ReportArchive, ReportContent};
 use hearth_config::{FileKind, redacted_copy};
-use hearth_runtime::files::{MAX_FILE_BYTES, decode_text, read_text};
+use hearth_runtime::files::{MAX_FILE_BYTES, decode_text, device_files, director_files, read_text};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,6 @@ pub(super) struct ConfigFacts {
 impl ConfigFacts {
     pub(super) fn collect(directory: &Path, archive: &mut ReportArchive) -> ConfigFacts {
         let (mut configuration, mut files) = (ConfigFacts::default(), Vec::new());
-        let mut parameter_files = director_files(directory);
         for kind in [FileKind::HaCf, FileKind::Haresources, FileKind::Authkeys, FileKind::Crm] {
             let path = directory.join(kind.name());
             match read_text(&path) {
@@ -31,22 +30,22 @@ impl ConfigFacts {
             files.extend(configuration.read_for_secrets(&path).map(|text| (kind, text)));
         }
 
-        let ha_cf = files.iter().filter(|(kind, _)| *kind == FileKind::HaCf).flat_map(|(_, text)| text.lines());
-        for line in ha_cf {
+        let ha_cf = files.iter().find(|(kind, _)| *kind == FileKind::HaCf).map_or("", |(_, text)| text);
+        let parameter_files = [director_files(directory), device_files(directory, ha_cf)].concat();
+        for line in ha_cf.lines() {
             let words: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
-            match (words.first().map(|word| word.to_ascii_lowercase()).as_deref(), &words[..]) {
-                (Some(directive @ ("logfile" | "debugfile")), [_, file]) => {
-                    configuration.log_files.push((directive.into(), file.into()))
-                }
-                (Some("stonith"), [_, kind, file]) if !kind.eq_ignore_ascii_case("disk") => {
-                    parameter_files.push(directory.join(file.trim_matches(['"', '\''])));
-                }
-                _ => {}
+            if let [directive, file] = words[..]
+                && ["logfile", "debugfile"].contains(&directive.to_ascii_lowercase().as_str())
+            {
+                configuration.log_files.push((directive.to_ascii_lowercase(), file.into()));
             }
         }
 
         archive.secrets.add_files(files.iter().map(|(kind, text)| (*kind, text.as_str())));
-        files.iter().for_each(|(kind, text)| archive.secrets.add_comments(*kind, text));
+        for (kind, text) in &files {
+            archive.secrets.add_comments(*kind, text);
+            archive.secrets.add_unknown_arguments(Some(*kind), text);
+        }
         for text in parameter_files.iter().filter_map(|path| configuration.read_for_secrets(path)) {
             archive.secrets.add_parameter_file(&text);
         }
@@ -69,11 +68,4 @@ impl ConfigFacts {
         let decode_lossy = |_| String::from_utf8_lossy(&bytes).replace('\0', "").replace('\r', "\n");
         Some(decode_text(&bytes).unwrap_or_else(decode_lossy))
     }
-}
-
-/// Lists the files of virtual servers, whose health checks may have passwords.
-fn director_files(directory: &Path) -> Vec<PathBuf> {
-    let entries = [directory.to_owned(), directory.join("conf")].into_iter().flat_map(std::fs::read_dir).flatten();
-    let paths = entries.flatten().map(|entry| entry.path()).filter(|path| !path.ends_with("ha.cf"));
-    paths.filter(|path| path.extension().is_some_and(|extension| extension == "cf" || extension == "balance")).collect()
 }

@@ -53,7 +53,10 @@ pub(crate) fn run(socket: &Path, options: &ReportOptions) -> Result<Exit, CliErr
     match fetch_status(socket, RESPONSE_TIMEOUT) {
         Ok(status) => {
             node.clone_from(&status.local);
-            status.resources.iter().for_each(|resource| _ = archive.secrets.add_text(&resource.id));
+            for resource in &status.resources {
+                archive.secrets.add_text(&resource.id);
+                archive.secrets.add_unknown_arguments(None, &resource.id);
+            }
             archive.add_file("status.txt", ReportContent::Text(status_text(&status, StatusFilter::All, &style).into()));
             archive.add_file("status.json", ReportContent::Json(serde_json::json!(status)));
         }
@@ -98,7 +101,10 @@ fn add_timeline(socket: &Path, archive: &mut ReportArchive) {
     let earlier = past_events::recording_dir(socket)
         .map(|directory| past_events::read_events(&directory, current.first(), &all_events));
     let events = earlier.unwrap_or_default().events.into_iter().chain(current);
-    let events = events.inspect(|event| archive.secrets.add_name(&event.subject));
+    let events = events.inspect(|event| {
+        archive.secrets.add_name(&event.subject);
+        archive.secrets.add_unknown_arguments(None, &event.subject);
+    });
     let events: Vec<_> = events.map(|event| serde_json::json!(event)).collect();
     if !events.is_empty() {
         archive.add_file("timeline.jsonl", ReportContent::JsonLines(events));

@@ -54,6 +54,11 @@ impl Recording {
     /// Adds the secrets found in the recording to `secrets`, and returns true if there are any. The recording must be
     /// searched itself, because the configuration files may have changed since it was written.
     pub(super) fn collect_secrets(&self, secrets: &mut Secrets) -> bool {
+        // A resource name is a whole string, or a string in the JSON of the cluster state.
+        let parts = self.strings.iter().filter(|string| string.contains("::")).flat_map(|string| string.split('"'));
+        parts
+            .filter(|part| !part.contains(char::is_whitespace))
+            .for_each(|name| secrets.add_unknown_arguments(None, name));
         // Use `count` rather than `any`, so that every string is added.
         self.strings.iter().filter(|string| secrets.add_text(string)).count() > 0
     }

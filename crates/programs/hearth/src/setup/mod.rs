@@ -13,6 +13,7 @@ use crate::output::write_stdout;
 use crate::remote::SshHost;
 use clap::Args;
 use files::{GeneratedFiles, generate_files};
+use hearth_config::{FileKind, file_contains_secret};
 use hearth_display::{sanitize, shell_quote};
 use std::io::{BufRead, Read};
 use std::path::Path;
@@ -214,8 +215,9 @@ fn generate_key() -> Result<String, CliError> {
 /// because names contain no whitespace and the key is hexadecimal.
 fn write_files_script(files: &GeneratedFiles, key: &str) -> String {
     let mut script = String::new();
-    for (name, text) in [("ha.cf", &files.ha_cf), ("haresources", &files.haresources)] {
-        script.push_str(&format!("cat >{name} <<'END-OF-FILE'\n{text}END-OF-FILE\n"));
+    for (kind, text) in [(FileKind::HaCf, &files.ha_cf), (FileKind::Haresources, &files.haresources)] {
+        let umask = if file_contains_secret(kind, text) { "077" } else { "022" };
+        script.push_str(&format!("umask {umask}\ncat >{} <<'END-OF-FILE'\n{text}END-OF-FILE\n", kind.name()));
     }
     script + &format!("umask 077\ncat >authkeys <<'END-OF-FILE'\nauth 1\n1 sha256 {key}\nEND-OF-FILE\n")
 }

@@ -38,6 +38,8 @@ pub(crate) static DIRECTIVES: &[Directive] = &[
     directive("ping6", Hashed, PING_NODES, |r, line| r.parse_path_or_ping(line)).repeatable(),
     directive("ping_group", Hashed, PING_NODES, |r, line| r.parse_path_or_ping(line)).repeatable(),
     directive("wire_version", Shared, WIRE_VERSION, |r, line| r.parse_wire_version(line)).single(),
+    directive("trusted_network", Shared, IMPLIED, |r, line| r.set_boolean(line, |file, on| file.trusts_network = on))
+        .single(),
     // Takeover and fencing
     directive("gate", Hashed, GATE, |r, line| r.set_boolean(line, |file, on| file.cluster.gate = on)).single(),
     directive("watchdog", Local, WATCHDOG, |r, line| r.parse_watchdog(line)),

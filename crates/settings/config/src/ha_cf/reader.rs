@@ -42,6 +42,8 @@ pub(crate) struct HaCf {
     pub(crate) witnesses: Vec<(NodeName, Range<usize>)>,
     /// True if the local node's name comes from nodeinfo.
     pub(crate) from_nodeinfo: bool,
+    /// True if no stranger can reach a heartbeat path (`trusted_network`).
+    pub(crate) trusts_network: bool,
     /// The span of the `tiebreaker` value.
     pub(crate) tiebreaker_span: Option<Range<usize>>,
     /// The span of the `unfenced_takeover` value.
@@ -99,6 +101,7 @@ impl HaCf {
             unfenced_span: None,
             no_quorum_span: None,
             wait_for_all_span: None,
+            trusts_network: false,
             watchdog_span: None,
             self_fence_span: None,
             serial_spans: Vec::new(),

@@ -4,7 +4,7 @@ use super::files::{find_in_authkeys_line, webhook_paths};
 use super::redact::{find_comments, find_unknown_directive, redacted_copy};
 use super::search::{SecretPattern, SecretPatterns, TextOrigin, encoded_forms, percent_decoded};
 use super::spans::{find_embedded, find_in_definition, find_labelled, is_mask, mask};
-use super::{files, find_in_word, is_identifier, is_secret, is_secret_option, without_quotes};
+use super::{arguments, files, find_in_word, is_identifier, is_secret, is_secret_option, without_quotes};
 use crate::lex::{lines, parse_boolean, words};
 use crate::{Config, FileKind, quotes};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -150,6 +150,18 @@ impl Secrets {
             }
         }
         has_secret
+    }
+
+    /// Adds the arguments of scripts that are not known to be harmless, from a file of that kind or else from resource names.
+    pub fn add_unknown_arguments(&mut self, kind: Option<FileKind>, text: &str) {
+        for span in kind.map_or_else(|| arguments::find_in_names(text), |kind| arguments::find_in_file(kind, text)) {
+            let (before, value) = (&text[..span.start], &text[span]);
+            self.needles.add(value.into(), SecretPattern::for_own_text(before, value));
+            // The name of a node or resource is masked only where it is an argument.
+            if !self.public_names.contains(value) {
+                self.add_for_external_text(value);
+            }
+        }
     }
 
     /// Adds everything that `other` has collected.

@@ -1,5 +1,6 @@
 //! Locates the secrets in configuration files, also in lines that are invalid. [`Secrets`] collects their values.
 
+mod arguments;
 mod collector;
 mod commands;
 mod files;

@@ -178,6 +178,9 @@ pub struct ClusterConfig {
     /// The scripts that notify operators (`alert`). Each node has its own settings.
     #[serde(default)]
     pub alerts: Alerts,
+    /// True if a key could be guessed from a packet, and the network is not trusted.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_short_key: bool,
 }
 
 impl ClusterConfig {
@@ -217,6 +220,7 @@ impl ClusterConfig {
             fencing: Fencing::default(),
             env: BTreeMap::new(),
             alerts: Alerts::default(),
+            has_short_key: false,
         }
     }
 }

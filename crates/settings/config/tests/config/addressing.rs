@@ -11,7 +11,7 @@ fn parse_files(ha_cf: &str, haresources: &str) -> ParseResult {
         directory: "etc".into(),
         ha_cf: Some(format!("node alpha beta\nbcast eth0\n{ha_cf}\n")),
         haresources: Some(format!("{haresources}\n")),
-        authkeys: Some("auth 1\n1 sha256 of-our-own\n".into()),
+        authkeys: Some("auth 1\n1 sha256 of-our-own-making\n".into()),
         authkeys_mode: Some(0o600),
         ..Sources::default()
     };

@@ -13,7 +13,7 @@ fn parse_crm(crm: &str) -> ParseResult {
     let sources = Sources {
         ha_cf: Some("node alpha beta\nbcast eth0\n".into()),
         haresources: Some(String::new()),
-        authkeys: Some("auth 1\n1 sha256 of-our-own\n".into()),
+        authkeys: Some("auth 1\n1 sha256 of-our-own-making\n".into()),
         authkeys_mode: Some(0o600),
         crm: Some(crm.into()),
         ..Sources::default()

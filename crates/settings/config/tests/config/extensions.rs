@@ -9,7 +9,7 @@ fn parse_files(ha_cf: &str, haresources: &str, crm: Option<&str>) -> ParseResult
         ha_cf: Some(format!("node alpha beta\nbcast eth0\nauto_failback off\n{ha_cf}\n")),
         haresources: Some(format!("{haresources}\n")),
         crm: crm.map(Into::into),
-        authkeys: Some("auth 1\n1 sha256 of-our-own\n".into()),
+        authkeys: Some("auth 1\n1 sha256 of-our-own-making\n".into()),
         authkeys_mode: Some(0o600),
         ..Sources::default()
     };

@@ -11,7 +11,7 @@ fn parse_files(ha_cf: &str, crm: Option<&str>) -> ParseResult {
         directory: "etc".into(),
         ha_cf: Some(format!("node alpha beta\nbcast eth0\n{ha_cf}")),
         haresources: Some(haresources.into()),
-        authkeys: Some("auth 1\n1 sha256 of-our-own\n".into()),
+        authkeys: Some("auth 1\n1 sha256 of-our-own-making\n".into()),
         authkeys_mode: Some(0o600),
         crm: crm.map(str::to_owned),
         ..Sources::default()

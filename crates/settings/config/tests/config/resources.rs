@@ -10,7 +10,7 @@ fn parse_files(crm: &str, haresources: Option<&str>) -> ParseResult {
         directory: "etc".into(),
         ha_cf: Some("node alpha beta\nbcast eth0\n".into()),
         haresources: haresources.map(str::to_owned),
-        authkeys: Some("auth 1\n1 sha256 of-our-own\n".into()),
+        authkeys: Some("auth 1\n1 sha256 of-our-own-making\n".into()),
         authkeys_mode: Some(0o600),
         crm: Some(crm.into()),
         ..Sources::default()
@@ -165,7 +165,7 @@ fn configured_timeouts_are_known_by_resource_and_action() {
         let sources = Sources {
             ha_cf: Some(format!("node alpha beta\nbcast eth0\n{lines}\n")),
             haresources: Some("alpha systemd:db systemd:web\n".into()),
-            authkeys: Some("auth 1\n1 sha256 of-our-own\n".into()),
+            authkeys: Some("auth 1\n1 sha256 of-our-own-making\n".into()),
             authkeys_mode: Some(0o600),
             crm: Some("primitive mail systemd:mail op stop timeout=60s\n".into()),
             ..Sources::default()

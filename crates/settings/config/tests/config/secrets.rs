@@ -281,3 +281,40 @@ fn json_values_are_masked_after_their_labels() {
     let expected = r#"{"args":["--password","*******"],"passwd":"*******","states":["started","stopped"]}"#;
     assert_eq!(secrets.mask_json(json), expected);
 }
+
+/// Harm: a report for a support case has a password that a script gets as a plain argument; or it hides every address and path.
+#[test]
+fn arguments_that_are_not_known_to_be_harmless_are_masked_in_a_report() {
+    let harmless = "a fd00::50/64/eth0 name::shop drbddisk::r0 Filesystem::/dev/drbd0::/srv::ext4 priority::100::50 \
+        check::tcp::5432 sync::/srv::10.0.0.9::--delete::-v::user=ops";
+    for (kind, text, expected) in [
+        (FileKind::Haresources, harmless, harmless),
+        (FileKind::Haresources, "a share::ops::walnut db::db::x", "a share::***::*** db::***::***"),
+        (
+            FileKind::Haresources,
+            "a needs::/bin/ask::1234567 notify::/bin/post::to=d2FsbnV0==",
+            "a needs::/bin/ask::*** notify::/bin/post::to=***",
+        ),
+        (
+            FileKind::HaCf,
+            "script ask user=ops /bin/ask $STATE \"wal nut\"",
+            "script ask user=ops /bin/ask $STATE \"***\"",
+        ),
+        (
+            FileKind::Crm,
+            "primitive s ocf:site:share params 1=walnut op start on-fail=stop",
+            "primitive s ocf:site:share params 1=*** op start on-fail=stop",
+        ),
+        (
+            FileKind::Crm,
+            "primitive d ocf:linbit:drbd params drbd_resource=r0",
+            "primitive d ocf:linbit:drbd params drbd_resource=r0",
+        ),
+    ] {
+        let mut secrets = Secrets::default();
+        secrets.add_files([(kind, text)]);
+        secrets.add_unknown_arguments(Some(kind), text);
+        assert_eq!(secrets.mask_external(text.as_bytes()), expected);
+        assert_eq!(secrets.occur_in(b"login with walnut failed"), text.contains("walnut"), "{text}");
+    }
+}

@@ -9,7 +9,7 @@ use crate::admin::versions::edit::{config_files, with_files};
 use crate::heartbeat::signers::removed_keys;
 use crate::persistence::vault;
 use hearth_api::ConfigFiles;
-use hearth_config::{Level, Sources};
+use hearth_config::{Environment, Level, Sources};
 
 const FILE_NAME: &str = "last-config";
 
@@ -53,6 +53,9 @@ impl FileExaminer {
     /// Returns `None` if the daemon could rejoin the cluster with the files on disk. Blocks.
     pub(crate) fn examine(&mut self, dirs: &Directories, running: &Sources) -> Option<UnusableFiles> {
         let Ok(on_disk) = files::read_sources(&dirs.config) else { return Some(UnusableFiles::Fatal) };
+        if !LocalEnvironment::new(&dirs.config).permission_errors().is_empty() {
+            return Some(UnusableFiles::Fatal);
+        }
         let on_disk = Sources { nodeinfo: running.nodeinfo.clone(), ..on_disk };
         if on_disk == *running {
             return None;

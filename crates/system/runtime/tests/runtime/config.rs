@@ -365,7 +365,7 @@ fn a_serialised_configuration_contains_no_secret() {
     let sources = Sources {
         ha_cf: Some(format!("node alpha beta\nbcast eth0\nenv DB_PASSWORD=geheim\n{device}\n")),
         haresources: Some(String::new()),
-        authkeys: Some("auth 1\n1 sha256 geheim\n".into()),
+        authkeys: Some("auth 1\n1 sha256 geheim-and-long-enough\n".into()),
         authkeys_mode: Some(0o600),
         ..Sources::default()
     };
@@ -400,7 +400,7 @@ fn the_shipped_samples_are_valid() {
     let parsed = hearth_config::parse(&sources, &environment);
     let codes: Vec<&str> = parsed.diagnostics.iter().map(|diagnostic| diagnostic.code).collect();
     assert_eq!(codes, ["published-key"], "{}", files::render_diagnostics(&sources, &parsed.diagnostics, false));
-    assert!(parsed.config.is_some());
+    assert!(parsed.config.is_none());
 }
 
 /// R-WIRE-8: the heartbeat size that the checks assume is within a fifth of the real size of a two-node heartbeat on a

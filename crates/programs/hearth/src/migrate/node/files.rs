@@ -27,6 +27,23 @@ const INITDEAD_OVERRIDE_LINE: &str = "initdead 10000m # until `hearth migrate` h
 const SUSPENDED_PREFIX: &str = "# suspended by `hearth migrate`: ";
 const UNFENCED_TAKEOVER_LINE: &str = "unfenced_takeover yes # accepted in `hearth migrate`\n";
 
+/// The new authkeys, for as long as Heartbeat may still start and needs its own.
+pub(crate) const STAGED_KEYS: &str = "authkeys.hearth";
+/// Heartbeat's authkeys, while the new one is in its place.
+pub(super) const HEARTBEAT_KEYS: &str = "authkeys.heartbeat";
+
+/// Moves the file `new` into the place of authkeys, and keeps the present one as `old`. Does nothing if `new` does not exist, so
+/// an interrupted exchange can be repeated.
+pub(super) fn exchange_keys(directory: &Path, new: &str, old: &str) -> anyhow::Result<()> {
+    let [keys, new, old] = ["authkeys", new, old].map(|name| directory.join(name));
+    if !new.exists() {
+        return Ok(());
+    }
+    remove_if_exists(&old)?;
+    let exchange = std::fs::hard_link(&keys, &old).and_then(|()| std::fs::rename(&new, &keys));
+    exchange.and_then(|()| std::fs::File::open(directory)?.sync_all()).with_context(|| keys.display().to_string())
+}
+
 /// Replaces a file durably.
 pub(super) fn write_file(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
     let write = || {
@@ -100,13 +117,16 @@ pub(super) fn disable_old_unit() -> anyhow::Result<()> {
 /// warnings.
 pub(super) fn parse_config(new_files: &[OutputFile]) -> anyhow::Result<(Config, String)> {
     let mut sources = files::read_sources(Path::new(CONFIG_DIR))?;
+    if let Some(staged) = files::read_text(&Path::new(CONFIG_DIR).join(STAGED_KEYS))? {
+        sources.authkeys = Some(staged);
+    }
     for file in new_files {
         let text = Some(file.text.clone());
         match file.name.as_str() {
             "ha.cf" => sources.ha_cf = text,
             "haresources" => sources.haresources = text,
             "resources.crm" => sources.crm = text,
-            "authkeys" => (sources.authkeys, sources.authkeys_mode) = (text, Some(file.mode)),
+            "authkeys" | STAGED_KEYS => (sources.authkeys, sources.authkeys_mode) = (text, Some(file.mode)),
             _ => {}
         }
     }
@@ -191,6 +211,21 @@ mod tests {
         let active = String::from_utf8_lossy(&edited).to_lowercase();
         assert_eq!(active.lines().filter(|line| line.trim().starts_with("initdead")).count(), 1, "{active}");
         assert_eq!(with_initdead_override(&edited, false), original);
+    }
+
+    /// Guards against a repeated step overwriting Heartbeat's key, or the new one.
+    #[test]
+    fn the_exchange_of_keys_is_idempotent_and_reversible() {
+        let directory = tempfile::tempdir().unwrap();
+        let read = |name| std::fs::read_to_string(directory.path().join(name)).unwrap();
+        std::fs::write(directory.path().join("authkeys"), "old").unwrap();
+        std::fs::write(directory.path().join(STAGED_KEYS), "new").unwrap();
+        for (from, to, expected) in
+            [(STAGED_KEYS, HEARTBEAT_KEYS, ["new", "old"]), (HEARTBEAT_KEYS, STAGED_KEYS, ["old", "new"])]
+        {
+            (0..2).for_each(|_| exchange_keys(directory.path(), from, to).unwrap());
+            assert_eq!([read("authkeys"), read(to)], expected);
+        }
     }
 
     /// Guards against Heartbeat refusing to start after an undo, because of a line that only Hearth knows.

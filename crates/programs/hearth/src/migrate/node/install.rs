@@ -1,8 +1,8 @@
 //! Installs Hearth's configuration on a node, and removes it when a migration is undone.
 
 use super::files::{
-    CONFIG_DIR, PROGRESS_FILE, backup_path, drop_in_path, ignore_missing, parse_config, read_progress,
-    remove_if_exists, save_progress, wait_for_all_nodes, write_file,
+    CONFIG_DIR, HEARTBEAT_KEYS, PROGRESS_FILE, STAGED_KEYS, backup_path, drop_in_path, exchange_keys, ignore_missing,
+    parse_config, read_progress, remove_if_exists, save_progress, wait_for_all_nodes, write_file,
 };
 use super::{agent_state, handover, hearthd, labels, old_manager, system};
 use crate::migrate::protocol::{ConfigSummary, GroupSummary, MigrationProgress, MigrationStep, OldManager};
@@ -74,11 +74,20 @@ pub(super) fn install_new_files(from: OldManager, new_files: &[OutputFile]) -> a
     new_files.iter().try_for_each(|file| write_file(&Path::new(CONFIG_DIR).join(&file.name), &file.text, file.mode))
 }
 
+/// Puts Heartbeat's authkeys back, if this migration has replaced it.
+pub(super) fn restore_heartbeat_keys() -> anyhow::Result<()> {
+    let is_replaced = read_progress()?.is_some_and(|progress| {
+        progress.step > MigrationStep::Prepared && progress.files.iter().any(|name| name == STAGED_KEYS)
+    });
+    if is_replaced { exchange_keys(Path::new(CONFIG_DIR), HEARTBEAT_KEYS, STAGED_KEYS) } else { Ok(()) }
+}
+
 /// Removes everything that the migration has added. The files that it wrote are moved to a backup directory, since they
 /// may have been edited.
 pub(super) fn remove_migration_files() -> anyhow::Result<()> {
     let Some(progress) = read_progress()? else { return Ok(()) };
 
+    restore_heartbeat_keys()?;
     if progress.has_enabled_unit {
         system::run_program(&["systemctl", "disable", progress.from.units()[0]])?;
     }

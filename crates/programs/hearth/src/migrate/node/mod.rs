@@ -16,6 +16,8 @@ mod stand_in;
 mod system;
 mod vrrp;
 
+pub(super) use files::STAGED_KEYS;
+
 use super::protocol::{HelperRequest, HelperResponse, MigrationStep, OldManager};
 use crate::error::{CliError, Exit};
 use anyhow::{Context, anyhow, bail};
@@ -218,6 +220,7 @@ impl MigrationHelper<'_> {
             HelperRequest::Inhibit => {
                 files::advance_progress(MigrationStep::Retiring)?;
                 old_manager::inhibit_old_manager(self.config_and_manager()?.1)?;
+                files::exchange_keys(Path::new(files::CONFIG_DIR), STAGED_KEYS, files::HEARTBEAT_KEYS)?;
                 hearthd::enable_at_boot()?;
             }
             // A peer takes over no earlier than two thirds of the dead time after this node stops sending. The fallback
@@ -267,6 +270,7 @@ impl MigrationHelper<'_> {
                 self.pending_fallback = (!old_manager::is_running(*from)).then_some((deadline, Fallback::Release));
             }
             HelperRequest::StartOld => {
+                install::restore_heartbeat_keys()?;
                 old_manager::start_old_manager(self.config_and_manager()?.1)?;
                 self.pending_fallback = None;
             }

@@ -59,8 +59,8 @@ fn keywords_and_node_names_are_case_insensitive() {
         parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics))
     };
     let uppercase = lowercase.to_uppercase().replace("ETH0", "eth0");
-    let baseline = config(lowercase, groups, "auth 1\n1 sha256 of-our-own\n");
-    assert!(baseline == config(&uppercase, "ALPHA 192.0.2.50/24/eth0\n", "AUTH 1\n1 SHA256 of-our-own\n"));
+    let baseline = config(lowercase, groups, "auth 1\n1 sha256 of-our-own-making\n");
+    assert!(baseline == config(&uppercase, "ALPHA 192.0.2.50/24/eth0\n", "AUTH 1\n1 SHA256 of-our-own-making\n"));
 
     let crm = "primitive a stonith:fence_x params ip=10.0.0.1 pcmk_host_list=alpha action=off\n\
                primitive b stonith:fence_x params ip=10.0.0.2 pcmk_host_list=beta\nlocation l a -inf: alpha\n\
@@ -186,11 +186,13 @@ fn quotes_are_stripped_from_fence_device_parameters() {
 
 #[test]
 fn missing_space_is_parsed_as_in_heartbeat_or_reported() {
-    for keys in ["auth1\n1 sha1 of-our-own\n", "auth 1\n1sha1 of-our-own\n", "AUTH1\n 1 SHA1 of-our-own"] {
+    for keys in
+        ["auth1\n1 sha1 of-our-own-making\n", "auth 1\n1sha1 of-our-own-making\n", "AUTH1\n 1 SHA1 of-our-own-making"]
+    {
         let parsed = parse_files(BASE_HA_CF, "", keys);
         assert_eq!(diagnostic_codes(&parsed), ["weak-method"], "{keys}");
         let keys = parsed.config.unwrap().keys;
-        assert_eq!((keys.signing, keys.keys[&1].text.as_slice()), (1, &b"of-our-own"[..]));
+        assert_eq!((keys.signing, keys.keys[&1].text.as_slice()), (1, &b"of-our-own-making"[..]));
     }
 
     for (ha_cf, haresources, code, fix) in [

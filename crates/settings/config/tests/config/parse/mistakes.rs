@@ -192,7 +192,7 @@ fn typo_in_crm_syntax_causes_no_follow_up_errors() {
 #[test]
 fn invalid_authkeys_syntax_gets_a_specific_remedy() {
     assert_one_error("", "", "auth 1\n1 sha512 of-our-own\n", "unknown-method", "write: sha256");
-    assert_one_error("", "", "auth 1\nsha256 of-our-own\n", "bad-key-number", "write: 1 sha256 KEY");
+    assert_one_error("", "", "auth 1\nsha256 of-our-own-making\n", "bad-key-number", "write: 1 sha256 KEY");
     let quoted = parse_files(BASE_HA_CF, "", "auth 1\n1 sha256 \"of-our-own\"\n");
     assert!(quoted.diagnostics.iter().any(|diagnostic| diagnostic.code == "quoted"), "{:#?}", quoted.diagnostics);
     assert_eq!(mask_secrets(FileKind::Haresources, "h1 db::-u::root::-p::hidden"), "h1 db::-u::root::-p::******");

@@ -89,7 +89,7 @@ fn parse_with_crm(ha_cf: &str, haresources: &str, authkeys: &str, crm: Option<&s
 }
 
 const BASE_HA_CF: &str = "node alpha beta\nbcast eth0\n";
-const KEYS: &str = "auth 1\n1 sha256 of-our-own\n";
+const KEYS: &str = "auth 1\n1 sha256 of-our-own-making\n";
 
 #[test]
 fn the_samples_parse() {
@@ -101,7 +101,34 @@ fn the_samples_parse() {
     // The key in the samples is public.
     let codes: Vec<&str> = parsed.diagnostics.iter().map(|diagnostic| diagnostic.code).collect();
     assert_eq!(codes, ["published-key"], "{:#?}", parsed.diagnostics);
-    assert!(parsed.config.is_some());
+    assert!(parsed.config.is_none());
+}
+
+/// Harm: a stranger joins with a public key and installs a script; or a pair on a private line no longer starts.
+#[test]
+fn a_public_key_is_accepted_only_where_no_stranger_can_send() {
+    for line in ["2 crc", "2 sha1 HI!", "2 aes-siv my-secret-of-many-characters"] {
+        for (paths, is_accepted) in [
+            ("bcast eth0", false),
+            ("baud 115200\nserial /dev/ttyS0\nbcast eth0", false),
+            ("bcast eth0\ntrusted_network no", false),
+            ("bcast eth0\ntrusted_network yes", true),
+            ("baud 115200\nserial /dev/ttyS0", true),
+        ] {
+            let parsed = parse_files(&format!("node alpha beta\n{paths}\n"), "", &format!("{KEYS}{line}\n"));
+            assert_eq!(parsed.config.is_some(), is_accepted, "{line}, {paths}: {:#?}", parsed.diagnostics);
+        }
+    }
+}
+
+#[test]
+fn a_key_of_fewer_than_16_characters_is_short() {
+    let is_short = |lines: &str, key: &str| {
+        let parsed = parse_files(&format!("{BASE_HA_CF}{lines}"), "", &format!("auth 1\n1 sha256 {key}\n"));
+        parsed.config.unwrap().cluster.has_short_key
+    };
+    assert!(is_short("", "7a1f0c5d9e3b2a4") && is_short("", "üöäüöäüöäü"));
+    assert!(!is_short("", "7a1f0c5d9e3b2a48") && !is_short("trusted_network yes\n", "7a1f"));
 }
 
 /// R-LEASE-10: the traditional keepalive 2 with deadtime 10 stays valid, and the keepalive is lowered to an eighth of

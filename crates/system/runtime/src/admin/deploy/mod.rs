@@ -102,7 +102,7 @@ impl DeployService {
     }
 
     /// Records the current contents of the files that `version` refers to. Uses the running configuration if `version`
-    /// is `None`. Also saves the running configuration for the next start.
+    /// is `None`. Also makes the files with passwords private, and saves the running configuration for the next start.
     async fn update_baseline(self, version: Option<ConfigFiles>) {
         // Reloads and installations would otherwise overwrite each other's update.
         let _installing = match version {
@@ -112,6 +112,7 @@ impl DeployService {
 
         let (directories, running) = (self.0.directories.clone(), self.running_sources());
         let update = move |_: &VersionStore| {
+            crate::config::files::restrict_loaded_files(&directories.config, &running);
             crate::config::fallback::save_loaded_files(&directories, &running);
             referenced::update_baseline(&directories, &version.unwrap_or_else(|| config_files(&running)))
         };

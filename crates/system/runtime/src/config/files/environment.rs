@@ -6,7 +6,7 @@ use hearth_types::{AgentClass, NodeName, ResourceSpec};
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -25,6 +25,8 @@ pub struct LocalEnvironment {
     /// The result of the latest [`Environment::interfaces`]. Callers go on to query each name, and reading the whole list
     /// again for each would take minutes on a host with thousands of interfaces.
     listed_interfaces: Arc<Mutex<Option<BTreeMap<String, InterfaceFacts>>>>,
+    /// The scripts, programs and files that queries have found.
+    used_paths: Arc<Mutex<BTreeSet<PathBuf>>>,
 }
 
 impl LocalEnvironment {
@@ -34,6 +36,7 @@ impl LocalEnvironment {
             scripts: script_locations(directory, NodeName::new("check")),
             pending_files: BTreeMap::new(),
             listed_interfaces: Arc::default(),
+            used_paths: Arc::default(),
         }
     }
 
@@ -44,6 +47,10 @@ impl LocalEnvironment {
     /// Makes later queries behave as if this file had been installed.
     pub(crate) fn assume_installed(&mut self, path: PathBuf, bytes: Vec<u8>, mode: u32) {
         self.pending_files.insert(path, (bytes, mode));
+    }
+
+    fn note_use(&self, path: &(impl AsRef<Path> + ?Sized)) {
+        self.used_paths.lock().unwrap_or_else(PoisonError::into_inner).insert(path.as_ref().to_owned());
     }
 
     fn is_pending_program(&self, path: &Path) -> bool {
@@ -154,7 +161,8 @@ impl Environment for LocalEnvironment {
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {
         let pending = self.scripts.ha_dir.join("resource.d").join(name);
         let pending = self.is_pending_program(&pending).then_some((AgentClass::Heartbeat, pending));
-        pending.or_else(|| self.scripts.locate_agent(name)).map(|(class, path)| (class, path.display().to_string()))
+        let found = pending.or_else(|| self.scripts.locate_agent(name)).inspect(|(_, path)| self.note_use(path));
+        found.map(|(class, path)| (class, path.display().to_string()))
     }
 
     fn scripts(&self) -> Vec<String> {
@@ -184,6 +192,7 @@ impl Environment for LocalEnvironment {
             .into_iter()
             .chain(candidates)
             .find(|path| is_executable(Path::new(path)) || self.is_pending_program(Path::new(path)))
+            .inspect(|path| self.note_use(path))
     }
 
     fn fence_parameter_names(&self, program: &str) -> Result<Vec<String>, String> {
@@ -199,9 +208,11 @@ impl Environment for LocalEnvironment {
     fn program_error(&self, path: &str) -> Option<String> {
         if !path.contains('/') {
             let search_path = self.scripts.base_environment().get("PATH")?.clone();
-            let is_found = std::env::split_paths(&search_path).any(|directory| is_executable(&directory.join(path)));
-            return (!is_found).then(|| format!("it is not in {}", search_path.display()));
+            let mut candidates = std::env::split_paths(&search_path).map(|directory| directory.join(path));
+            let found = candidates.find(|path| is_executable(path)).inspect(|path| self.note_use(path));
+            return found.is_none().then(|| format!("it is not in {}", search_path.display()));
         }
+        self.note_use(path);
 
         match std::fs::metadata(path) {
             _ if self.is_pending_program(Path::new(path)) => None,
@@ -218,9 +229,14 @@ impl Environment for LocalEnvironment {
             return super::decoded(bytes).map_err(|reason| format!("this is {reason}"));
         }
 
+        self.note_use(path);
         let missing = || std::io::Error::from(nix::errno::Errno::ENOENT);
         let text = super::read_text(Path::new(path)).and_then(|text| text.ok_or_else(missing));
         text.map_err(|error| error.to_string())
+    }
+
+    fn permission_errors(&self) -> Vec<(String, String)> {
+        super::permissions::find_errors(&self.scripts, &self.used_paths.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn can_mount(&self, fstype: &str) -> bool {

@@ -5,6 +5,7 @@ mod boot;
 mod catalog;
 mod environment;
 mod fstab;
+mod permissions;
 mod render;
 mod replacement;
 mod survey;
@@ -15,6 +16,8 @@ pub use agents::can_reload;
 pub use boot::hold_back_units;
 pub use catalog::{Agent, AgentCatalog, AgentInfo, AgentParameter};
 pub use environment::LocalEnvironment;
+pub use permissions::{device_files, director_files};
+pub(crate) use permissions::{restrict_if_secret, restrict_loaded_files, restricted_mode};
 pub(crate) use render::{REFUSAL_SUFFIX, render_file};
 pub use render::{line_and_column, render_diagnostics};
 pub use replacement::replace_atomically;
@@ -23,8 +26,8 @@ pub use survey::find_host_conflicts;
 pub use text::{MAX_FILE_BYTES, MAX_LINES, MAX_WORD_BYTES, TextError, check_limits, decode_text};
 pub(crate) use text::{decode_config as decoded, decode_for_edit};
 
-use hearth_config::{FileKind, Sources, file_contains_secret};
-use std::fs::{Metadata, Permissions};
+use hearth_config::Sources;
+use std::fs::Metadata;
 use std::io::{self, Write};
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
@@ -101,23 +104,6 @@ pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let _ = std::fs::remove_file(&new);
     std::fs::File::options().write(true).create_new(true).mode(0o600).open(&new)?.write_all(bytes)?;
     std::fs::rename(&new, path)
-}
-
-/// Restricts a configuration file to its owner if every user can read it and `text`, its next content, contains a secret.
-pub(crate) fn restrict_if_secret(path: &Path, kind: FileKind, text: &str) -> io::Result<()> {
-    match std::fs::metadata(path).map(|metadata| metadata.permissions().mode()) {
-        Ok(mode) if restricted_mode(mode, kind, text) != mode => {
-            tracing::info!("{} contains a password, so only its owner can read it from now on", path.display());
-            std::fs::set_permissions(path, Permissions::from_mode(mode & 0o700))
-                .map_err(|error| with_path(path, &error))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Returns `mode`, restricted to the owner if it would let every user read a secret in `text`.
-pub(crate) fn restricted_mode(mode: u32, kind: FileKind, text: &str) -> u32 {
-    if mode & 0o004 != 0 && file_contains_secret(kind, text) { mode & 0o700 } else { mode }
 }
 
 /// Reads the raw bytes of a file that will be edited.
