@@ -51,7 +51,6 @@ const PLACEHOLDER_WORDS: &[&str] = &[
     "yourkey",
     "yourown",
     "sharedkey",
-    "samplekey",
     "examplekey",
     "123456789",
     "qwerty",
@@ -63,6 +62,7 @@ pub(crate) fn is_guessable(key: &str) -> bool {
         key.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect();
     let is_short_number = normalized.len() < 8 && normalized.bytes().all(|byte| byte.is_ascii_digit());
     is_short_number
+        || normalized.starts_with("samplekey")
         || PUBLISHED_KEYS.iter().any(|published| published.eq_ignore_ascii_case(key))
         || PLACEHOLDER_WORDS.iter().any(|word| normalized.contains(word))
 }
