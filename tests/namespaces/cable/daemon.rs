@@ -35,6 +35,20 @@ fn killed_daemon_is_restarted_without_an_outage() {
     });
 }
 
+/// Harm: the supervisor cannot restart a crashed daemon because of a file's mode, and the peer starts the services a second time.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn killed_daemon_is_restarted_although_every_user_can_write_a_file() {
+    use std::os::unix::fs::PermissionsExt;
+    let testbed = Testbed::start_with_address("");
+    let file = testbed.cluster.lab.host_dir("a").join("ha.d/haresources");
+    std::fs::set_permissions(file, std::fs::Permissions::from_mode(0o666)).unwrap();
+    testbed.cluster.lab.kill_daemon("a", false).unwrap();
+    testbed.wait_for_status("a", "a is back, and warns of the file", |status| {
+        status.health == "degraded" && status.summary.contains("would not start again")
+    });
+}
+
 /// Returns the start time of a process as the kernel recorded it, with a resolution of 10 ms. On a busy machine, the
 /// test itself would notice the new process too late.
 fn process_start_time(pid: i32) -> u64 {

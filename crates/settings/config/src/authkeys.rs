@@ -94,7 +94,7 @@ fn check_secrecy(method: KeyMethod, words: &[Word<'_>], path: &str, report: &mut
         _ => return,
     };
     report.push(diagnostic.label("any machine on the network could become root on every node").help(format!(
-        "run `hearth key rotate` if the cluster is running. Otherwise write a new key, and copy the file to all nodes: {}. If \
+        "delete the line if no node uses it, or run `hearth key rotate` if the cluster is running. Otherwise write a new key, and copy the file to all nodes: {}. If \
          only the nodes can reach the heartbeat interfaces, as with a direct cable, you can add `trusted_network yes` to ha.cf instead",
         new_key_command(path)
     )));

@@ -176,7 +176,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
         pings::check_ping_targets(&mut file, &groups, environment, &mut ha_cf_report);
     }
 
-    let (keys, authkeys_report) = check_access(sources, environment, &mut file, &mut ha_cf_report);
+    let (keys, authkeys_report) = check_access(sources, environment, (&mut file, &groups), &mut ha_cf_report);
     let diagnostics = collect_diagnostics(sources, [ha_cf_report, haresources_report, crm_report, authkeys_report]);
     let failed = diagnostics.iter().any(|diagnostic| diagnostic.level == Level::Error);
 
@@ -205,13 +205,18 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
 fn check_access(
     sources: &Sources,
     environment: &dyn Environment,
-    file: &mut ha_cf::HaCf,
+    (file, groups): (&mut ha_cf::HaCf, &[hearth_types::GroupSpec]),
     ha_cf_report: &mut Report,
 ) -> (Keys, Report) {
     let mut report = Report::new(FileKind::Authkeys);
     let is_exposed = !file.trusts_network && file.cluster.heartbeat_paths.iter().any(|path| path.baud().is_none());
     let keys = authkeys::parse(sources, is_exposed, &mut report);
     file.cluster.has_short_key = report.diagnostics.iter().any(|diagnostic| diagnostic.code == "short-key");
+    // The environment examines the files that it was asked for, and only the director reads those of virtual servers.
+    let directors = groups.iter().flat_map(|group| &group.resources).filter(|spec| is_built_in(&spec.agent));
+    for path in directors.filter_map(|spec| spec.args.first()).filter(|path| path.starts_with('/')) {
+        let _ = [path.clone(), alloc::format!("{path}.balance")].map(|path| environment.read_file(&path));
+    }
     for (problem, command) in environment.permission_errors() {
         ha_cf_report.push(report::error("insecure-file", None, problem).help(alloc::format!("run: {command}")));
     }

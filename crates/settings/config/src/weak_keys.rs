@@ -34,6 +34,10 @@ const PUBLISHED_KEYS: &[&str] = &[
     "test-ha",
     "s3kr1t",
     "This",
+    // The digests of no input, from a command that has failed.
+    "d41d8cd98f00b204e9800998ecf8427e",
+    "da39a3ee5e6b4b0d3255bfef95601890afd80709",
+    "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
 ];
 
 /// Substrings that indicate a placeholder, in lower case and without punctuation.
@@ -63,6 +67,8 @@ pub(crate) fn is_guessable(key: &str) -> bool {
     let is_short_number = normalized.len() < 8 && normalized.bytes().all(|byte| byte.is_ascii_digit());
     is_short_number
         || normalized.starts_with("samplekey")
+        // openssl prints this before a digest, and only the first word is the key.
+        || key.ends_with("(stdin)=")
         || PUBLISHED_KEYS.iter().any(|published| published.eq_ignore_ascii_case(key))
         || PLACEHOLDER_WORDS.iter().any(|word| normalized.contains(word))
 }

@@ -200,7 +200,12 @@ impl ReportContext<'_> {
             let is_silent =
                 !self.lease.term().is_valid_at(now) && !self.lease.held_addresses(self.resources).is_empty();
             let silence = is_silent.then(|| "The virtual IPs on this node are not answering.".to_owned());
-            let headline = Headline::for_waiting_node(describe_local_groups(status));
+            let mut headline = Headline::for_waiting_node(describe_local_groups(status));
+            let is_served =
+                |group: &GroupView| group.state == RunState::Started && group.node.as_ref() == Some(&status.local);
+            if self.lease.term().is_valid_at(now) && status.groups.iter().filter(|it| it.is_wanted()).all(is_served) {
+                headline.health = Health::Degraded;
+            }
             return Some(headline.with_detail(silence).with_detail(wait).with_detail(refused));
         }
         None

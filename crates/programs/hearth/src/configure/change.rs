@@ -333,8 +333,9 @@ impl<'a> CrmChange<'a> {
                 Ok(CheckedChange { config, warnings })
             }
             None if crm_errors.is_empty() => {
-                let text = format!("{} errors in other files of {}", other_errors.len(), self.directory.display());
-                Err(CliError::new(Exit::Configuration, text).help("`hearth check` shows them"))
+                let other_errors: Vec<_> = other_errors.into_iter().cloned().collect();
+                eprint!("{}", files::render_diagnostics(&sources, &other_errors, false));
+                Err(CliError::new(Exit::Configuration, "other files have errors, so nothing was changed"))
             }
             None => Err(self.refusal_error(crm_errors.len())),
         }

@@ -65,7 +65,8 @@ pub(super) fn start_script(node: &SurveyedNode, services: &[String]) -> String {
          for file in state log; do [ ! -e /var/lib/hearth/$file ] || mv /var/lib/hearth/$file /var/lib/hearth/$file.old; done\n"
     );
     if !node.has_systemd {
-        return script + "setsid hearthd --supervise </dev/null >>/var/log/hearthd.log 2>&1 &\n";
+        return script
+            + "(umask 027; : >>/var/log/hearthd.log)\nsetsid hearthd --supervise </dev/null >>/var/log/hearthd.log 2>&1 &\n";
     }
 
     for service in services {

@@ -21,6 +21,11 @@ fn is_known_agent(name: &str) -> bool {
     KNOWN_AGENTS.split_whitespace().any(|known| known == name) || KNOWN_PROVIDERS.iter().any(|it| name.starts_with(it))
 }
 
+/// Returns true for a path, unless it could be a password in Base64 that happens to begin with a slash.
+fn is_path(text: &str) -> bool {
+    text.starts_with('/') && (text.contains(['.', '-', '_']) || !text.contains(char::is_uppercase))
+}
+
 fn is_address(text: &str) -> bool {
     let host = text.trim_start_matches('[').split(['/', '%', ']']).next().unwrap_or_default();
     host.parse::<IpAddr>().is_ok() || host.parse::<SocketAddr>().is_ok()
@@ -35,7 +40,7 @@ fn unknown_part(argument: &str) -> Option<&str> {
     let value = value.trim_matches(['"', '\'']);
     let is_harmless = is_public_parameter(name.trim_start_matches('-'))
         || value.trim_matches('*').is_empty()
-        || value.starts_with('/')
+        || is_path(value)
         || value.contains("://")
         || is_address(value)
         || value.parse::<u16>().is_ok()

@@ -15,6 +15,7 @@ use hearth_crm::{is_keyword, split_definitions};
 /// Comments and unrecognized lines are masked entirely, because no rule can tell which of their words is a password.
 pub fn redacted_copy(kind: FileKind, text: &str) -> String {
     let mut spans = files::find_secrets(kind, text);
+    spans.extend(super::arguments::find_in_file(kind, text));
     let comments = find_comments(kind, text).into_iter();
     spans.extend(comments.map(|span| span.end - text[span.clone()].trim_start_matches(['#', ' ']).len()..span.end));
     match kind {

@@ -289,6 +289,8 @@ fn arguments_that_are_not_known_to_be_harmless_are_masked_in_a_report() {
         check::tcp::5432 sync::/srv::10.0.0.9::--delete::-v::user=ops";
     for (kind, text, expected) in [
         (FileKind::Haresources, harmless, harmless),
+        (FileKind::Haresources, "a share::/8fKq2Zt9w", "a share::***"),
+        (FileKind::HaCf, "script ask /bin/ask --token almond walnut", "script ask /bin/ask --token *** ***"),
         (FileKind::Haresources, "a share::ops::walnut db::db::x", "a share::***::*** db::***::***"),
         (
             FileKind::Haresources,

@@ -154,6 +154,7 @@ fn a_restarted_owner_keeps_its_address_and_its_turn() {
     }
     cluster.run(ms(5000));
     assert!(cluster.status(A).summary.contains("`hearth fence b` tries now"), "{}", cluster.status(A).summary);
+    assert!(cluster.status(A).health == "degraded");
     cluster.wait_for(ms(40_000), "the turn of a", |cluster| cluster.has_event(A, "fence-ordered"));
     cluster.assert_max_gap(10);
 }

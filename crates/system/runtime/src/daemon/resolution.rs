@@ -89,7 +89,10 @@ fn try_read_config(dirs: &Directories, node: Option<&str>) -> Result<ReadAttempt
 }
 
 fn parse_once(dirs: &Directories, sources: Sources) -> Result<ReadAttempt, DaemonError> {
-    let parsed = hearth_config::parse(&sources, &LocalEnvironment::new(&dirs.config));
+    let mut environment = LocalEnvironment::new(&dirs.config);
+    // A refusal would protect nothing now, and would leave the services running while a peer starts them too.
+    environment.ignores_permissions = crate::persistence::volatile::BootNoteFile::lists_resources(&dirs.run);
+    let parsed = hearth_config::parse(&sources, &environment);
     let errors: Vec<_> = parsed.diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error).collect();
     if !errors.is_empty() && errors.iter().all(|error| error.code == "unresolvable") {
         let titles: Vec<&str> = errors.iter().map(|error| error.title.as_str()).collect();

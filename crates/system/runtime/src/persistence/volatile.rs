@@ -67,6 +67,11 @@ impl VolatileFiles {
 }
 
 impl BootNoteFile {
+    /// Returns true if the note in `directory` lists a resource that the previous daemon has left running.
+    pub(crate) fn lists_resources(directory: &Path) -> bool {
+        std::fs::read_to_string(directory.join("note")).is_ok_and(|text| text.contains("\n{\"started\":[{"))
+    }
+
     /// Replaces the contents of the boot note with `text`.
     ///
     /// # Errors

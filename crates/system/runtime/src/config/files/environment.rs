@@ -27,6 +27,8 @@ pub struct LocalEnvironment {
     listed_interfaces: Arc<Mutex<Option<BTreeMap<String, InterfaceFacts>>>>,
     /// The scripts, programs and files that queries have found.
     used_paths: Arc<Mutex<BTreeSet<PathBuf>>>,
+    /// True if [`Environment::permission_errors`] should report nothing.
+    pub(crate) ignores_permissions: bool,
 }
 
 impl LocalEnvironment {
@@ -37,6 +39,7 @@ impl LocalEnvironment {
             pending_files: BTreeMap::new(),
             listed_interfaces: Arc::default(),
             used_paths: Arc::default(),
+            ignores_permissions: false,
         }
     }
 
@@ -236,7 +239,8 @@ impl Environment for LocalEnvironment {
     }
 
     fn permission_errors(&self) -> Vec<(String, String)> {
-        super::permissions::find_errors(&self.scripts, &self.used_paths.lock().unwrap_or_else(PoisonError::into_inner))
+        let used = self.used_paths.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.ignores_permissions { Vec::new() } else { super::permissions::find_errors(&self.scripts, &used) }
     }
 
     fn can_mount(&self, fstype: &str) -> bool {

@@ -23,7 +23,11 @@ pub(super) fn find_errors(scripts: &Scripts, used: &BTreeSet<PathBuf>) -> Vec<(S
     // The sticky bit protects existing files, but a new file in these directories would be obeyed too.
     let searched: Vec<&PathBuf> = scripts.resource_dirs.iter().chain(&scripts.init_dirs).chain([directory]).collect();
     let own = ["ha.cf", "haresources", "resources.crm", "nodeinfo"].map(|name| directory.join(name));
-    let own = own.into_iter().chain(list_directory(&directory.join("resource.d")));
+    let mut directors = director_files(directory);
+    directors.extend(used.iter().filter(|path| is_director_file(path)).cloned());
+    let check_programs: Vec<PathBuf> = directors.iter().flat_map(|path| check_programs(path)).collect();
+    let own =
+        own.into_iter().chain(list_directory(&directory.join("resource.d"))).chain(directors).chain(check_programs);
     let named = own.chain(searched.iter().copied().chain(used).cloned());
     let paths: Vec<PathBuf> = named.flat_map(|path| [path.canonicalize().ok(), Some(path)]).flatten().collect();
 
@@ -35,7 +39,8 @@ pub(super) fn find_errors(scripts: &Scripts, used: &BTreeSet<PathBuf>) -> Vec<(S
         // Kubernetes mounts configuration directories read-only with mode 777.
         let is_read_only = || statvfs(path).is_ok_and(|mount| mount.flags().contains(FsFlags::ST_RDONLY));
         if is_open && !is_read_only() && seen.insert((metadata.dev(), metadata.ino())) {
-            let problem = format!("every user can write to {}, and so run commands as root", path.display());
+            let problem =
+                format!("every user can write to {}, and so could make hearthd run any command", path.display());
             errors.push((problem, format!("chmod o-w {}", quote(path))));
         }
     }
@@ -69,8 +74,20 @@ pub fn device_files(directory: &Path, ha_cf: &str) -> Vec<PathBuf> {
 /// Returns the files of virtual servers, whose health checks may have passwords.
 pub fn director_files(directory: &Path) -> Vec<PathBuf> {
     let paths = list_directory(directory).chain(list_directory(&directory.join("conf")));
-    let is_director = |path: &PathBuf| path.extension().is_some_and(|it| it == "cf" || it == "balance");
-    paths.filter(|path| is_director(path) && !path.ends_with("ha.cf")).collect()
+    paths.filter(|path| is_director_file(path)).collect()
+}
+
+fn is_director_file(path: &Path) -> bool {
+    path.extension().is_some_and(|it| it == "cf" || it == "balance") && !path.ends_with("ha.cf")
+}
+
+/// Returns the programs that the external checks in a file of virtual servers name.
+fn check_programs(file: &Path) -> Vec<PathBuf> {
+    let program = |line: &str| {
+        let (_, command) = line.split('#').next()?.split_once("command")?;
+        command.split([' ', '\t', '=', '"', '\'']).find(|word| word.starts_with('/')).map(PathBuf::from)
+    };
+    read_text(file).ok().flatten().unwrap_or_default().lines().filter_map(program).collect()
 }
 
 /// Restricts each file of the loaded configuration that shows a password to every user. Blocks.
@@ -127,7 +144,8 @@ mod tests {
             ("etc/authkeys", "auth 1\n1 sha256 7a1f0c5d9e3b2a48\n".to_owned(), 0o600),
             ("etc/nodeinfo", "a\n".to_owned(), 0o644),
             ("etc/switch", "passwd=walnut\n".to_owned(), 0o644),
-            ("etc/open.cf", "virtual=10.0.0.9:80\n".to_owned(), 0o644),
+            ("etc/open.cf", format!("virtual=10.0.0.9:80\n\tcheckcommand=\"{root}/opt/real\"\n"), 0o644),
+            ("opt/real", String::new(), 0o755),
             ("etc/login.cf", "virtual=10.0.0.9:80\n\tpasswd=\"walnut\"\n".to_owned(), 0o644),
             ("etc/resource.d/web", String::new(), 0o755),
             ("opt/bin/ask", String::new(), 0o755),
@@ -154,6 +172,8 @@ mod tests {
             ("etc/haresources", 0o646, true),
             ("etc/resource.d/web", 0o777, true),
             ("opt/bin/ask", 0o757, true),
+            ("etc/open.cf", 0o666, true),
+            ("opt/real", 0o777, true),
             ("opt", 0o777, true),
             ("etc", 0o1777, true),
             ("etc/resource.d", 0o1777, true),

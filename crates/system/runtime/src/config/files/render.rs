@@ -71,8 +71,12 @@ fn snippet_groups<'a, File>(
     let help = diagnostic.help.as_deref();
     let Some((span, source)) = diagnostic.span.clone().zip(content) else {
         let group = Group::with_title(title);
-        // The diagnostic for a missing file already contains its name.
-        let group = if content.is_some() { group.element(Origin::path(path)) } else { group };
+        // The diagnostic for a missing or insecure file already contains its name.
+        let group = if content.is_some() && diagnostic.code != "insecure-file" {
+            group.element(Origin::path(path))
+        } else {
+            group
+        };
         return vec![match help {
             Some(help) => group.element(Level::HELP.message(help)),
             None => group,
