@@ -207,6 +207,16 @@ fn the_turns_of_a_fenced_pair_are_named_but_are_no_change() {
     assert!(output.contains("[fence-turn] ") && output.contains("Verdict: same behaviour"), "{output}");
 }
 
+/// Harm: a generous limit for the device silently becomes five minutes of waiting for a turn.
+#[test]
+fn a_long_turn_is_a_change() {
+    let device = "primitive shop Dummy\nprimitive pdu stonith:fence_apc params pcmk_host_list=\"db1 db2\"";
+    for timeout in ["\nproperty stonith-timeout=300s", " pcmk_reboot_timeout=480"] {
+        let (_, output, _) = import_pacemaker(COROSYNC_CONF, &format!("{device}{timeout}\n"));
+        assert!(output.contains("Verdict: changed behaviour (fence-turn)"), "{output}");
+    }
+}
+
 fn unfenced_corosync_conf(count: u8) -> String {
     let node = |number| format!("node {{\nname: db{number}\nring0_addr: 192.0.2.{number}\n}}\n");
     format!("totem {{\ncrypto_cipher: aes256\n}}\nnodelist {{\n{}}}\n", (1..=count).map(node).collect::<String>())

@@ -68,6 +68,16 @@ impl<'a> CibTranslation<'a> {
         options.filter(|(name, _)| names.contains(name)).map(|(_, value)| value).next_back()
     }
 
+    /// Returns the longest timeout that the CIB sets for switching a node off, or zero.
+    pub(super) fn longest_fence_timeout(&self) -> std::time::Duration {
+        let parameters =
+            self.fence_devices().flat_map(|device| &device.tokens).filter_map(|token| token.split_once('='));
+        let own =
+            parameters.filter(|(name, _)| ["pcmk_off_timeout", "pcmk_reboot_timeout"].contains(name)).map(|it| it.1);
+        let timeouts = own.chain(self.property(&["stonith-timeout", "fencing-timeout"]));
+        timeouts.filter_map(|text| Some(hearth_config::parse_duration(text)?.0)).max().unwrap_or_default()
+    }
+
     pub(super) fn is_fencing_enabled(&self) -> bool {
         let value = self.property(&FENCING_ENABLED_NAMES);
         value.and_then(hearth_model::parse_boolean).unwrap_or(true)

@@ -10,7 +10,10 @@ use hearth_config::Diagnostic;
 use std::fmt::Write as _;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::path::Path;
+use std::time::Duration;
 
+/// Pacemaker's default for `stonith-timeout`.
+const DEFAULT_FENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The default `token` timeout of Corosync 3, and the increment for each node beyond two, in milliseconds.
 const DEFAULT_TOKEN_MS: (u64, u64) = (3000, 650);
 
@@ -199,8 +202,13 @@ fn takeover_settings(
     }
     if is_pair && is_fenced {
         let text = "the nodes take turns to fence, so that one survives a split. If a node hangs and its host is silent, its fence may \
-                    wait for one turn; see hearth-fencing(7)";
-        result.add_finding(ImportVerdict::Safer("fence-turn"), text);
+                    wait for one turn, which is as long as the timeout of its device; see hearth-fencing(7)";
+        let verdict = if cib.longest_fence_timeout() > DEFAULT_FENCE_TIMEOUT {
+            ImportVerdict::Changed
+        } else {
+            ImportVerdict::Safer
+        };
+        result.add_finding(verdict("fence-turn"), text);
     }
     if cib.is_fencing_enabled() && !is_fenced {
         let text =
