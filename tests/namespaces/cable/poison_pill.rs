@@ -37,7 +37,7 @@ fn start_pair() -> Testbed {
     let output = run_disk_command(&["init", "a", "b"], &path);
     assert!(output.starts_with("0 "), "{output}");
 
-    files.ha_cf.push_str(&format!("{WATCHDOG_LINES}stonith disk {}\n", path.display()));
+    files.ha_cf.push_str(&format!("{WATCHDOG_LINES}ping 10.77.0.1\nstonith disk {}\n", path.display()));
     for name in ["a", "b"] {
         testbed.cluster.write_config(name, &files).unwrap();
     }
@@ -68,6 +68,11 @@ fn wait_until_slot_is_read(testbed: &Testbed, name: &str) {
 #[ignore = "needs root: ./run test"]
 fn in_a_full_split_one_node_fences_the_other_and_continues() {
     let mut testbed = start_pair();
+    for name in ["a", "b"] {
+        testbed.wait_for_status(name, "b has the first turn, because its ping node answers", |status| {
+            status.prefixed_attributes("b", "fence-turn").any(|(_, value)| value == "first")
+        });
+    }
     let from = testbed.cluster.lab.drop_packets("a", &Net::ALL, &Direction::BOTH).unwrap();
     testbed.wait_for_status("a", "a reports its poison pill", |status| {
         status.notes.iter().any(|note| note.contains("b has fenced this node through the shared disk"))
