@@ -1,5 +1,6 @@
 //! Checks that only read the repository. They depend on no crate of the product, so they build in seconds.
 
+mod ceiling;
 mod crates;
 mod events;
 mod gate;
