@@ -65,7 +65,7 @@ pub(crate) struct BootNote {
     pub blocks_data: bool,
 }
 
-/// What the next daemon of this boot must know about the fences that are under way.
+/// The fences that are under way, as the next daemon of this boot inherits them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct PendingFences {
     /// This node's turns to fence the peer of its pair (R-PAIR-2).

@@ -138,15 +138,21 @@ fn an_owner_that_is_off_is_fenced_at_once_after_a_one_way_fault() {
     assert_eq!(world.site.running_on(&"/srv".into()), [B]);
 }
 
-/// Harm: a restart of the owner's daemon, while it waits for its turn, costs the clients their address or delays the fence.
-#[test]
-fn a_restarted_owner_keeps_its_address_and_its_turn() {
+/// Returns a pair that has just been split, in which `a` is serving an address and neither node can fence.
+fn split_with_failing_switches() -> TestCluster {
     let mut cluster =
         TestCluster::with_layout(2, vec![group(&["a"], vec![address(IP)])], configure_fencing).start_serving();
     cluster.act(&Act::Switch(A, SwitchMode::Fails));
     cluster.act(&Act::Switch(B, SwitchMode::Fails));
     cluster.run(ms(3000));
     cluster.split(&[B]);
+    cluster
+}
+
+/// Harm: a restart of the owner's daemon, while it waits for its turn, costs the clients their address or delays the fence.
+#[test]
+fn a_restarted_owner_keeps_its_address_and_its_turn() {
+    let mut cluster = split_with_failing_switches();
     for _ in 0..2 {
         cluster.run(ms(20_000));
         cluster.kill(A);
@@ -162,12 +168,7 @@ fn a_restarted_owner_keeps_its_address_and_its_turn() {
 /// Harm: a daemon that was down for longer than its lease serves an address that the peer may have, or claims to do so.
 #[test]
 fn a_lease_that_has_lapsed_is_not_continued() {
-    let mut cluster =
-        TestCluster::with_layout(2, vec![group(&["a"], vec![address(IP)])], configure_fencing).start_serving();
-    cluster.act(&Act::Switch(A, SwitchMode::Fails));
-    cluster.act(&Act::Switch(B, SwitchMode::Fails));
-    cluster.run(ms(3000));
-    cluster.split(&[B]);
+    let mut cluster = split_with_failing_switches();
     cluster.run(ms(5000));
     cluster.kill(A);
     cluster.run(ms(500));

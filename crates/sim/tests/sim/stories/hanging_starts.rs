@@ -74,7 +74,7 @@ fn a_shutdown_ends_a_start_that_never_finishes() {
     cluster.wait_for(ms(3000), "the return of db", |cluster| cluster.is_running(A, "db") && cluster.is_halted(B));
 }
 
-/// Harm: the service stays down beside the drained node, because a clean shutdown is no fault.
+/// Harm: the service stays down beside the drained node, because a clean shutdown is not a fault.
 #[test]
 fn a_drain_is_undone_if_the_other_node_shuts_down_before_it_has_started_the_group() {
     let mut cluster = start_pair(AgentFault::NeverStarts);

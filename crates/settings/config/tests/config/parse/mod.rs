@@ -104,7 +104,7 @@ fn the_samples_parse() {
     assert!(parsed.config.is_none());
 }
 
-/// Harm: a stranger joins with a public key and installs a script; or a pair on a private line no longer starts.
+/// Harm: a stranger joins with a public key and installs a script; or a pair on a private line cannot start.
 #[test]
 fn a_public_key_is_accepted_only_where_no_stranger_can_send() {
     for line in ["2 crc", "2 sha1 HI!", "2 sha1 (stdin)= 7a1f0c5d9e3b2a48", "2 aes-siv my-secret-of-many-characters"] {
