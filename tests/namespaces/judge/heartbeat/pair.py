@@ -13,7 +13,7 @@ FIRST, SECOND = Target("192.0.2.80", 80), Target("192.0.2.81", 81)
 # keepalive, deadtime and initdead, in milliseconds.
 TIMERS = {"short": (500, 4000, 10000), "long": (1000, 12000, 30000)}
 # The seconds for which a node of Hearth lets its peer fence first, in addition to deadtime.
-FENCE_TURN = 20
+FENCE_TURN = 60
 CONSENT_SCENE = "migrate-unfenced"
 
 

@@ -329,8 +329,10 @@ impl ScriptOperation<'_> {
             if self.script.convention == CallingConvention::Ocf {
                 return None;
             }
-            let mut tasks = process::progress::task_paths(self.processes.live_processes().await.unwrap_or_default());
-            if let Some(service) = &self.service {
+            let processes = self.processes.live_processes().await.unwrap_or_default();
+            let awaited = unit::awaited_services(self.scripts, &processes, self.request.timeout);
+            let mut tasks = process::progress::task_paths(processes);
+            for service in self.service.iter().chain(&awaited) {
                 tasks.extend(service.unlimited_tasks().await?);
             }
             Some(tasks)

@@ -38,6 +38,16 @@ fn full_unit_name(name: &str) -> Option<String> {
     is_name.then(|| format!("{name}{suffix}")).filter(|name| !is_template(name))
 }
 
+/// Returns the units whose start or stop a `systemctl` among `processes` is waiting for.
+pub(super) fn awaited_services(scripts: &Scripts, processes: &[ProcessStat], timeout: Duration) -> Vec<SystemdService> {
+    let clients = processes.iter().filter(|process| process.name == "systemctl");
+    let commands =
+        Vec::from_iter(clients.flat_map(|client| std::fs::read_to_string(format!("/proc/{}/cmdline", client.pid))));
+    let is_verb = |word: &&str| *word == "stop" || word.ends_with("start");
+    let names = commands.iter().flat_map(|command| command.split('\0').skip_while(move |word| !is_verb(word)).skip(1));
+    names.flat_map(|name| service_by_name(scripts, name, timeout, &Cancel::never())).collect()
+}
+
 /// Returns the unit of that name, or the reason why there can be none on this node.
 pub(super) fn service_by_name(
     scripts: &Scripts,

@@ -114,6 +114,21 @@ async fn stop_after_a_fault_continues_while_it_works() {
     assert_eq!((result.outcome, result.remark), (OpOutcome::Ok, None));
 }
 
+/// Harm: a site's script that calls `systemctl` is killed although the unit is within its own limit; or it waits for ever.
+#[tokio::test]
+async fn script_that_waits_for_a_unit_gets_the_limit_of_that_unit() {
+    let start = async |timeout: &str| {
+        let site = slow_site();
+        let body = SLOW_SCRIPT.replace("timeout 2.5 sh -c 'while :; do :; done'", "systemctl start db.service");
+        site.write_script("script", &body);
+        set_state(&site, "db.service", &format!("ActiveState=activating\nTimeoutStartUSec={timeout}"));
+        site.run(request(Start, "script")).await
+    };
+    let (unlimited, limited) = tokio::join!(start("infinity"), start("15min"));
+    assert!(failure_message(unlimited).contains("seems to hang"));
+    assert_eq!(limited, OpOutcome::Ok);
+}
+
 /// Harm: systemd waits for ever for a unit without a timeout; or Hearth interrupts a unit within its own limit.
 #[tokio::test]
 async fn idle_unit_is_waited_for_only_within_a_finite_timeout() {
