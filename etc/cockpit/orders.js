@@ -68,7 +68,7 @@ function button(command, isEnabled = true) {
 
 /* Buttons are recreated on each change. A command and its opposite share a key, so that the keyboard focus stays in place. */
 function focusKey(args) {
-    return args.join(" ").replace(/^(standby|takeover)/, "move").replace(/^maintenance o(n|ff)/, "maintenance")
+    return args.join(" ").replace(/^move --to \S+/, "move").replace(/^maintenance o(n|ff)/, "maintenance")
         .replace(/^node (standby|online)/, "service").replace(/^resource (start|stop)/, "run");
 }
 
@@ -162,16 +162,16 @@ function groupCard(status, group) {
     const firstDisabled = group.health === "spare" ? null : members.find((resource) => resource.disabled);
     const rows = members.map((resource, index) =>
         resourceRow(status, resource, members.slice(index + 1), { canStart: resource === firstDisabled, isLocked }));
-    const [label, where, command] = group.node === status.local
-        ? ["Move away", `away from ${status.local}`, "standby"]
-        : [`Move to ${status.local}`, `to ${status.local}`, "takeover"];
+    const [label, where, target] = group.node === status.local
+        ? ["Move away", `away from ${status.local}`, []]
+        : [`Move to ${status.local}`, `to ${status.local}`, ["--to", status.local]];
     const hasFailures = status.failures.some((failure) => group.resources.includes(failure.resource));
     return card(title, groupLabel(group, members), isLocked,
         group.state !== "started" && make("p", "", group.reason),
         make("ol", "rows resources", ...rows),
         make("div", "actions",
             button({
-                label, risk: DISRUPTIVE, args: [command, "--", group.id],
+                label, risk: DISRUPTIVE, args: ["move", ...target, "--", group.id],
                 question: `Move ${title} ${where}? It will be down until it has started on the new node.`,
             }),
             maintenanceButton(status, group.id, title),
@@ -227,7 +227,7 @@ function show(status) {
     const attention = make("ul", "panel", ...notes);
     attention.id = "attention";
     const failBack = button({
-        label: "Fail back", risk: DISRUPTIVE, args: ["failback"],
+        label: "Fail back", risk: DISRUPTIVE, args: ["move", "--back"],
         question: "Fail back all groups to their preferred nodes? Each group that moves will be down until it has restarted.",
     });
     const focused = document.activeElement?.dataset.key;

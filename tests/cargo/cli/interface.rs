@@ -138,7 +138,7 @@ fn command_times_out_if_the_daemon_does_not_respond() {
     let _listener = UnixListener::bind(&socket).unwrap();
 
     let started = std::time::Instant::now();
-    let output = hearth_command(&socket).args(["standby", "--timeout", "1"]).output().unwrap();
+    let output = hearth_command(&socket).args(["move", "web", "--timeout", "1"]).output().unwrap();
     assert_eq!(output.status.code(), Some(2));
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(stderr.contains("not finished within 1 s; the command remains in effect"), "{stderr}");
@@ -192,7 +192,7 @@ fn described_commands() -> Vec<String> {
     let lines = help.split("Options:").next().unwrap().lines();
     let lines = lines.filter(|line| line.starts_with("  ") && !line.starts_with("   "));
     let names: Vec<String> = lines.map(|line| line.split_whitespace().next().unwrap().to_owned()).collect();
-    assert!(names.len() >= 40, "{help}");
+    assert!(names.len() >= 35, "{help}");
     names
 }
 

@@ -1,4 +1,4 @@
-//! Tests of `hearth simulate` and `hearth why-not` on files, without a daemon.
+//! Tests of `hearth simulate` and `hearth why` on files, without a daemon.
 
 use serde_json::{Value, json};
 use std::io::Write;
@@ -53,7 +53,6 @@ fn text_output_explains_the_placement() {
     }
 
     let (stdout, _, _) = decode_output(&run_hearth(&["why", "vip", "n2"], SHOP_CRM_CONFIG.as_bytes()));
-    assert_eq!(decode_output(&run_hearth(&["why-not", "vip", "n2"], SHOP_CRM_CONFIG.as_bytes())).0, stdout);
     assert!(
         stdout.contains("vip is not running on n2") && stdout.contains("-inf colocation with (line 7)"),
         "{stdout}"

@@ -128,7 +128,7 @@ fails_over() {
     [ "$OUTCOME" = moved ] || fail "expected a failover: $1"
     on web1 hearth clear >/dev/null
     within 30 "the group is running on web2" is_serving web2 web1
-    on web1 hearth failback >/dev/null
+    on web1 hearth move --back >/dev/null
     require_health "$1"
 }
 

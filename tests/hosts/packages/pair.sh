@@ -95,6 +95,6 @@ under_load() {
 
 # move FROM TO
 move() {
-    on "$1" hearth standby
+    on "$1" hearth move --from "$1"
     within 60 "$2 serves" serves "$2"
 }

@@ -127,7 +127,7 @@ scene_keepalived_interrupted() {
         IFS=: read -ra steps <<<"$pair"
         interrupted "${steps[0]}" "${steps[2]:-}"
         runs_only hearthd keepalived || fail "the migration was not finished"
-        on web1 hearth failback >/dev/null
+        on web1 hearth move --back >/dev/null
         within 30 "the addresses are spread" is_spread
         interrupted "${steps[1]}" "${steps[2]:-}" --undo
         runs_only keepalived hearthd || fail "the undo was not finished"
@@ -188,7 +188,7 @@ scene_heartbeat() {
     end_pings "the migration"
     [ "$before" = "$(service_state)" ] || fail "the service was restarted: $(service_state)"
     ! desk migrate --undo --yes web1 web2 || fail "Heartbeat would start the group twice"
-    on web1 hearth failback
+    on web1 hearth move --back
     fails_over_and_returns $FIRST
     on web2 kill -0 "$(on web2 cat /run/hello)" || fail "the service has not failed over"
     require_one_owner "the migrations"

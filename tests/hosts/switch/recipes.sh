@@ -133,7 +133,7 @@ CONF
     ip netns exec "$TAG-client" ssh -F "$LAB/config" -o LogLevel=ERROR 10.77.1.3 'while sleep 0.1; do echo; done' >"$LAB/lines" &
     OBSERVERS+=($!)
     within 30 "the connection works" has_lines "$LAB/lines" 20
-    on fw1 hearth standby
+    on fw1 hearth move --from fw1
     within 30 "the connection has survived a move" has_lines "$LAB/lines" $(($(wc -l <"$LAB/lines") + 30))
     switch_off fw2
     within 10 "fw1 has taken over" holds fw1 10.77.0.254
@@ -158,7 +158,7 @@ scene_podman() {
     on web1 podman kill shop >/dev/null
     within 60 "the failure is noticed" on web1 sh -c 'hearth status | grep -i fail'
     within 60 "the container is restarted" answers_from 10.77.0.50 web1
-    on web1 hearth standby
+    on web1 hearth move --from web1
     within 30 "web2 serves" answers_from 10.77.0.50 web2
     [ -z "$(on web1 podman ps --quiet)" ] || fail "the container is still running on web1"
     switch_off web2

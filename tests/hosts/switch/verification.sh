@@ -106,10 +106,10 @@ scene_keepalived_router() {
     end_pings "the migration"
     { has_objects web1 "$ours" && has_objects web2 ''; } || fail "the objects are $(routing_objects web1) and $(routing_objects web2)"
 
-    on web1 hearth standby
+    on web1 hearth move --from web1
     within 30 "everything has moved" has_objects web2 "$ours"
     has_objects web1 '' || fail "web1 has kept $(routing_objects web1)"
-    on web1 hearth failback
+    on web1 hearth move --back
     within 30 "everything has returned" has_objects web1 "$ours"
 
     begin_pings "$FIRST"

@@ -66,8 +66,8 @@ fn planned_work_raises_no_alert() {
         expect_alerts(&pair, &NODES.map(|node| (node, line)), &[]);
     };
 
-    run_step("standby shop", &no_failover);
-    run_step("failback", &no_failover);
+    run_step("move shop", &no_failover);
+    run_step("move --back", &no_failover);
     run_step("resource stop shop", &shop_is_down);
     run_step("resource start shop", &no_failover);
     run_step("maintenance on", "hearth_health{health=\"degraded\"} 1");
@@ -102,7 +102,7 @@ fn faults_are_counted_and_raise_alerts() {
 
     pair.run("web1", &["rm", "/run/nginx.broken"]);
     pair.cluster.run_command("web1", &["clear"]).unwrap();
-    pair.cluster.run_command("web1", &["failback"]).unwrap();
+    pair.cluster.run_command("web1", &["move", "--back"]).unwrap();
     pair.wait_for_status("web2", "shop is back", |status| {
         status.failures.is_empty() && group_owners(status) == NODES.map(Some)
     });

@@ -60,7 +60,7 @@ impl WebPair {
 
         pair.wait_for_status("web1", "both have joined", |status| status.health == "ok");
         // The node that started first may have started both groups.
-        pair.cluster.run_command("web1", &["failback"]).unwrap();
+        pair.cluster.run_command("web1", &["move", "--back"]).unwrap();
         for node in NODES {
             pair.wait_for_status(node, "each runs its own group", |status| {
                 status.availability.len() == 2 && group_owners(status) == NODES.map(Some)

@@ -180,7 +180,7 @@ fn a_group_that_creates_its_interface_moves_and_fails_over() {
     );
     let (owner, standby) = start_both(&testbed);
 
-    testbed.run_command(owner, &["standby"]);
+    testbed.run_command(owner, &["move", "--from", owner]);
     wait_for(&testbed, "the group has moved", || has_address(&testbed, standby, "10.77.0.50"));
     testbed.wait_for_status(owner, "the old owner is a standby", |status| status.health == "ok");
 

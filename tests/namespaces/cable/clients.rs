@@ -105,7 +105,7 @@ fn planned_move_resets_clients_after_the_whole_group_has_started() {
         let slow_flag = testbed.cluster.lab.host_dir("b").join("ha.d/slow");
         std::fs::write(&slow_flag, "").unwrap();
 
-        testbed.wait_until_served_by("b", testbed.run_command("a", &["standby", "--no-wait"]));
+        testbed.wait_until_served_by("b", testbed.run_command("a", &["move", "--from", "a", "--no-wait"]));
         await_connection_list(&testbed, 1000);
         testbed.observe_for(ms(200));
         assert_eq!(waiting.count_waiting(), 1000, "the service is not running yet");
@@ -175,7 +175,7 @@ fn reset_clients_no_leaves_the_clients_of_one_address_alone() {
     let mut waiting = WaitingClients::connect(&testbed, ip, 3);
     await_connection_list(&testbed, 3);
 
-    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
     waiting.await_reset(&testbed);
     await_log(&testbed, "b", "reset 3 client connections");
     assert_eq!(excluded.count_waiting(), 5);
@@ -216,7 +216,7 @@ fn clients_that_the_reset_does_not_reach_are_not_counted() {
     filter_at_client(&testbed, &format!("tcp sport {}", shielded.clients[0].peer_addr().unwrap().port()));
     await_connection_list(&testbed, 7);
 
-    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
     reached.await_reset(&testbed);
     await_log(&testbed, "b", "reset 3 client connections that the previous owner had. 4 did not answer");
     assert_eq!(shielded.count_waiting(), 4);

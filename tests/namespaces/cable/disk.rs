@@ -66,9 +66,9 @@ fn wait_for_event(testbed: &Testbed, name: &str, event: &str) {
 fn start_with_old_backup(name: &str) -> Testbed {
     let testbed = Testbed::start_with_address("");
     back_up_state(&testbed, name);
-    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
     testbed.wait_until_settled("b");
-    testbed.run_command("a", &["takeover"]);
+    testbed.run_command("a", &["move", "--to", "a"]);
     testbed.wait_until_settled("a");
     testbed
 }

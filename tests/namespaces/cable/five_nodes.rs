@@ -111,7 +111,7 @@ fn web_and_mail_servers_share_one_configuration() {
             });
             testbed.observe_for(2 * DEADTIME);
 
-            let from = testbed.run_command("a", &["standby"]);
+            let from = testbed.run_command("a", &["move", "--from", "a"]);
             testbed.wait_until_served_by("d", from);
             let status =
                 testbed.wait_for_status("d", "the spare runs the web group", |status| runs_on(status, ["d", "b"]));

@@ -44,8 +44,8 @@ fn fill_disk(testbed: &Testbed, node: &str, directory: &str) {
 
 /// Moves the address to `b` and back, restarts both daemons, and then cuts the owner's power.
 fn move_restart_and_fail_over(mut testbed: Testbed) {
-    for (command, owner) in [("standby", "b"), ("takeover", "a")] {
-        testbed.run_command("a", &[command]);
+    for (option, owner) in [("--from", "b"), ("--to", "a")] {
+        testbed.run_command("a", &["move", option, "a"]);
         testbed.wait_until_settled(owner);
     }
 
@@ -94,7 +94,7 @@ fn r_ledger_3_full_state_disks_prevent_no_move_restart_or_failover() {
 fn the_availability_history_is_saved_once_the_disk_has_room_again() {
     let testbed = new_pair(MOUNT_TMPFS.replace("1m", "8m").as_str()).start_all();
     run_shell(&testbed, "b", "cat /dev/zero >/mnt/state/fill || true");
-    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
     testbed.wait_until_settled("b");
     let is_saved =
         || testbed.cluster.lab.host("b").unwrap().run(&["grep", "planned move", "/mnt/state/served"]).is_ok();
@@ -141,12 +141,12 @@ fn r_take_4_a_full_run_directory_loses_no_note() {
         });
     }
 
-    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
     testbed.wait_until_settled("b");
     run_shell(&testbed, "b", "grep -q 10.77.0.50 /run/hearth/note && test -s /run/hearth/lease");
     run_shell(&testbed, "a", "! grep -q 10.77.0.50 /run/hearth/note");
 
-    testbed.run_command("a", &["takeover"]);
+    testbed.run_command("a", &["move", "--to", "a"]);
     testbed.wait_until_settled("a");
     move_restart_and_fail_over(testbed);
 }

@@ -123,7 +123,7 @@ fn no_node_is_declared_dead_while_all_groups_move() {
         println!("idle {idle}");
 
         let moved = pair.measure_cost(|| {
-            pair.cluster.run_command("a", &["standby"]).unwrap();
+            pair.cluster.run_command("a", &["move", "--from", "a"]).unwrap();
             pair.wait_until_all_on("b");
         });
         println!("standby {moved}");

@@ -49,11 +49,11 @@ fn crash_during_a_call(ha_cf: &str) -> Testbed {
     await_calls(&testbed, "b", "x:web:BACKUP");
 
     std::fs::write(config_path(&testbed, "b", "hold-MASTER"), "").unwrap();
-    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
     testbed.wait_for_status("b", "the hook is running", |_| config_path(&testbed, "b", "began-MASTER").exists());
 
     testbed.wait_until_served_by("a", testbed.cluster.lab.kill_daemon("b", true).unwrap());
-    testbed.run_command("a", &["takeover"]);
+    testbed.run_command("a", &["move", "--to", "a"]);
     testbed.cluster.start("b").unwrap();
     testbed.wait_until_settled("a");
     testbed
@@ -112,7 +112,7 @@ fn changed_hooks_and_renamed_groups_receive_the_current_state() {
     await_calls(&testbed, "a", "new:web:MASTER");
     apply_haresources(&testbed, &format!("{ADDRESS_GROUP} name::shop {NOTIFY_RESOURCE}::new"));
     await_calls(&testbed, "a", "new:shop:MASTER");
-    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
     await_calls(&testbed, "a", "old:web:STOP new:web:STOP new:shop:BACKUP");
 }
 

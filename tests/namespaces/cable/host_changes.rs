@@ -82,7 +82,7 @@ fn every_change_to_a_host_is_in_the_manual() {
     // The next daemon must restore what this one has changed.
     testbed.cluster.lab.kill_daemon("a", false).unwrap();
     testbed.wait_until_settled("a");
-    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
     testbed.wait_until_settled("b");
     check(&testbed, false);
 

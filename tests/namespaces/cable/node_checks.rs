@@ -59,7 +59,7 @@ fn the_address_follows_a_required_check() {
     let testbed = new_pair(&format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK}"), FAST_CHECK_CONFIG).start_all();
     let started_at = set_flag(&testbed, "b", "sick", true);
     await_summary(&testbed, "a", "There is no backup node: b fails the check needs::test");
-    assert!(!testbed.cluster.run_hearth("a", &["standby"]).unwrap().status.success());
+    assert!(!testbed.cluster.run_hearth("a", &["move", "--from", "a"]).unwrap().status.success());
     assert!(!testbed.cluster.run_hearth("a", &["node", "standby"]).unwrap().status.success());
     set_flag(&testbed, "b", "sick", false);
     await_summary(&testbed, "a", "every node is online");
@@ -128,7 +128,7 @@ fn a_restarted_daemon_moves_nothing_and_calls_no_hook() {
     }
 
     assert!(!testbed.sample(started_at, now()).has_moved_from("a"));
-    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
     await_calls(&testbed, "a", "BACKUP MASTER BACKUP");
     await_calls(&testbed, "b", "BACKUP MASTER");
 }
@@ -218,7 +218,7 @@ fn a_move_lasts_until_a_check_begins_to_fail() {
 
     set_flag(&testbed, "b", "sick", true);
     await_result("b", false);
-    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
     // A sample includes the 20 ms before its start, so it must not begin at the moment of the move.
     testbed.wait_until_settled("b");
     assert!(
@@ -244,12 +244,12 @@ fn a_failback_and_a_drill_leave_no_move_in_effect() {
         });
     };
 
-    testbed.run_command("a", &["standby"]);
-    testbed.run_command("a", &["failback"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
+    testbed.run_command("a", &["move", "--back"]);
     await_no_move("the failback has ended");
 
-    testbed.run_command("a", &["standby"]);
-    testbed.run_command("a", &["takeover"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
+    testbed.run_command("a", &["move", "--to", "a"]);
     testbed.wait_until_settled("a");
     let drill = ["drill", "10.77.0.50", "--yes", "--keep", "/mnt/drills"];
     testbed.run_command("a", &drill);
@@ -260,7 +260,7 @@ fn a_failback_and_a_drill_leave_no_move_in_effect() {
         "the drill restores the earlier move"
     );
 
-    testbed.run_command("a", &["failback"]);
+    testbed.run_command("a", &["move", "--back"]);
     await_no_move("the failback has ended the move");
     testbed.run_command("a", &drill);
     await_no_move("the drill has ended");
@@ -420,7 +420,7 @@ fn a_virtual_mac_routes_and_rules_move_with_the_address() {
         assert_eq!((line_count(from), line_count(to)), (4, 0), "{}", run_shell(&testbed, from, list_command));
         let neighbour = testbed.cluster.lab.client().run(&["ip", "neighbour", "show", "10.77.0.50"]).unwrap();
         assert!(neighbour.contains("00:00:5e:00:01:05"), "{neighbour}");
-        testbed.wait_until_served_by(to, testbed.run_command(from, &["standby"]));
+        testbed.wait_until_served_by(to, testbed.run_command(from, &["move", "--from", from]));
     }
 
     let frozen_at = now();

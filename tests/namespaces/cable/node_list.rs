@@ -41,7 +41,7 @@ fn third_node_is_added_without_an_outage() {
         let all_started = |status: &hearth_api::Status| status.groups.iter().all(|group| group.state == "started");
         let status = testbed.wait_for_status("a", "the group has started", all_started);
         if status.groups[0].node.as_deref() != Some("a") {
-            testbed.run_command("a", &["takeover"]);
+            testbed.run_command("a", &["move", "--to", "a"]);
         }
         testbed.wait_for_status("a", "a owns the address", |status| {
             all_started(status) && status.groups[0].node.as_deref() == Some("a")
@@ -82,7 +82,7 @@ fn fourth_node_is_added_and_removed_without_an_outage() {
         let all_started = |status: &hearth_api::Status| status.groups.iter().all(|group| group.state == "started");
         let status = testbed.wait_for_status("a", "the group has started", all_started);
         if status.groups[0].node.as_deref() != Some("a") {
-            testbed.run_command("a", &["takeover"]);
+            testbed.run_command("a", &["move", "--to", "a"]);
         }
         testbed.wait_for_status("a", "a owns the address", |status| {
             all_started(status) && status.groups[0].node.as_deref() == Some("a")

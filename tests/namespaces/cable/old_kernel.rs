@@ -101,7 +101,7 @@ fn a_kernel_without_netfilter_serves_and_reports_the_missing_gate() {
     testbed.cluster.set_env("LD_PRELOAD", testbed.build_library("old_kernel", &["-DNO_NETFILTER"]));
     let testbed = testbed.start_all();
     assert!(testbed.cluster.log_tail("a", usize::MAX).contains("event=gate-broken"));
-    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
     testbed.wait_until_settled("b");
 }
 

@@ -29,7 +29,7 @@ fn start_slow_pair() -> Testbed {
     let testbed = Testbed::new_pair(files, ECHO_PORT);
     ["a", "b"].iter().for_each(|name| testbed.cluster.start(name).unwrap());
     testbed.wait_for_status("a", "the pair is healthy", |status| status.health == "ok");
-    finish_move(&testbed, "a", testbed.run_command("a", &["takeover"]));
+    finish_move(&testbed, "a", testbed.run_command("a", &["move", "--to", "a"]));
     testbed
 }
 
@@ -72,22 +72,22 @@ fn owner_and_standby(run: usize) -> (&'static str, &'static str) {
 fn standby_and_failback_wait_for_no_timer() {
     let testbed = start_slow_pair();
     let round_trip = |_| {
-        let away = finish_move(&testbed, "b", testbed.run_command("a", &["standby"]));
-        (away, finish_move(&testbed, "a", testbed.run_command("b", &["failback"])))
+        let away = finish_move(&testbed, "b", testbed.run_command("a", &["move", "--from", "a"]));
+        (away, finish_move(&testbed, "a", testbed.run_command("b", &["move", "--back"])))
     };
     let (away, back) = (0..move_count()).map(round_trip).unzip();
     record_moves("01 standby", away);
     record_moves("03 failback", back);
 }
 
-/// `hearth takeover` is a planned move, so it must not wait for `deadtime` (R-TAKE-5).
+/// `hearth move --to` is a planned move, so it must not wait for `deadtime` (R-TAKE-5).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn takeover_waits_for_no_timer() {
     let testbed = start_slow_pair();
     let take_over = |run| {
         let (_, standby) = owner_and_standby(run);
-        finish_move(&testbed, standby, testbed.run_command(standby, &["takeover"]))
+        finish_move(&testbed, standby, testbed.run_command(standby, &["move", "--to", standby]))
     };
     record_moves("02 takeover", (0..move_count()).map(take_over).collect());
 }
@@ -198,7 +198,7 @@ fn every_request_is_answered_once_while_a_group_moves() {
     let mut moves = 0;
     while requests_until(now()) < MIN_REQUESTS || moves < 60 {
         let (_, standby) = owner_and_standby(moves);
-        testbed.run_command(standby, &["takeover"]);
+        testbed.run_command(standby, &["move", "--to", standby]);
         let runs_on_target = |group: &GroupView| group.state == "started" && group.node.as_deref() == Some(standby);
         testbed.wait_for_status(standby, "the group has moved", |status| status.groups.iter().all(runs_on_target));
         testbed.observe_for(ms(100));

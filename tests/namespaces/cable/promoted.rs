@@ -162,7 +162,7 @@ fn lowering_promoted_max_does_not_demote_the_remaining_primary() {
 fn promoted_role_and_its_address_move_on_request() {
     let testbed = start_pair();
     let watcher = PromotionWatcher::start(&testbed);
-    testbed.run_command("b", &["takeover", "dbs:promoted"]);
+    testbed.run_command("b", &["move", "dbs:promoted", "b"]);
     wait_until_promoted(&testbed, "b");
     assert_eq!(watcher.stop_and_collect(&testbed), ["a", "b"]);
 
@@ -241,7 +241,7 @@ fn a_role_that_has_waited_for_its_node_stays_there() {
     let testbed = Testbed::new(&["a", "b"], ConfigFiles { crm: Some(crm), ..ConfigFiles::default() }, ECHO_PORT);
     start_all_with_agent(&testbed, "state", PROMOTABLE_AGENT_SCRIPT);
     wait_until_promoted(&testbed, "a");
-    testbed.run_command("b", &["takeover", "dbs:promoted"]);
+    testbed.run_command("b", &["move", "dbs:promoted", "b"]);
     wait_until_promoted(&testbed, "b");
 
     let watcher = PromotionWatcher::start(&testbed);

@@ -121,7 +121,7 @@ fn a_provider_that_does_not_answer_changes_only_the_status() {
 fn a_slow_provider_is_an_outage_and_a_late_request_is_corrected() {
     let cloud = MockCloud::new(&["a", "b"], "assigned::test");
     cloud.set_flag("slow", true);
-    let (_, output) = cloud.testbed.cluster.run_command("a", &["standby"]).unwrap();
+    let (_, output) = cloud.testbed.cluster.run_command("a", &["move", "--from", "a"]).unwrap();
     assert!(output.contains("Waiting for the provider"), "{output}");
     let status = cloud.await_summary("a", "Waiting for the provider to assign 10.77.0.50 to b");
     assert!(status.groups[0].is_down(), "{status:?}");
@@ -248,7 +248,7 @@ fn an_address_that_the_image_added_is_adopted_only_if_the_provider_confirms_it()
             cloud.testbed.wait_for_status("a", "the group is running", is_healthy).groups[0].node.clone().unwrap();
         cloud.testbed.wait_until_settled(&owner);
         // The address is now under the lease, and moves like any other.
-        cloud.testbed.run_command(&owner, &["standby"]);
+        cloud.testbed.run_command(&owner, &["move", "--from", &owner]);
         cloud.testbed.wait_until_settled(if owner == "a" { "b" } else { "a" });
     }
 }
@@ -282,7 +282,7 @@ fn the_second_node_yields_in_a_split() {
 #[ignore = "needs root: ./run test"]
 fn an_ocf_agent_can_call_the_provider() {
     let cloud = MockCloud::new(&["a", "b"], "assigned::ocf:test:vip::zone=one");
-    cloud.testbed.run_command("a", &["standby"]);
+    cloud.testbed.run_command("a", &["move", "--from", "a"]);
     cloud.await_holder("b");
     await_log(&cloud.testbed, "b", "10.77.0.50 is assigned to this node");
     assert!(!cloud.read_lines("calls").iter().any(|call| call.ends_with("stop")));
@@ -322,7 +322,7 @@ fn the_probe_port_follows_the_group_and_closes_on_a_frozen_node() {
     testbed.cluster.write_config("a", &files).unwrap();
     testbed.run_command("a", &["apply", "--yes", "-d", "/mnt/ha.d"]);
 
-    testbed.run_command("a", &["standby"]);
+    testbed.run_command("a", &["move", "--from", "a"]);
     testbed.wait_for_status("a", "the port is in use", |status| {
         status.summary.contains("probe port 61001 cannot be opened")
     });

@@ -27,12 +27,12 @@ fn group_runs_on_the_next_node_after_a_failed_start() {
     measure_fault("24 a member fails to start: the next node has it", ms(1000), || {
         let testbed = start_pair("start");
         make_operation_fail_on_a(&testbed);
-        testbed.run_command("a", &["standby"]);
+        testbed.run_command("a", &["move", "--from", "a"]);
         testbed.wait_until_settled("b");
 
         let from = now();
         // The command reports the failure. This test checks only which node serves afterwards.
-        let output = testbed.cluster.run_hearth("b", &["failback"]).unwrap();
+        let output = testbed.cluster.run_hearth("b", &["move", "--back"]).unwrap();
         println!("failback: {} {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
         testbed.wait_for_status("b", "the failure is shown, and b serves", |status| {
             status.failures.iter().any(|failure| failure.node == "a" && failure.action == "start")
@@ -53,7 +53,7 @@ fn processes_are_killed_and_the_group_moves_after_a_failed_stop() {
         let testbed = start_pair("stop");
         make_operation_fail_on_a(&testbed);
         let service = service_pid_on_a(&testbed).unwrap();
-        let from = testbed.run_command("a", &["standby"]);
+        let from = testbed.run_command("a", &["move", "--from", "a"]);
         testbed.wait_until_settled("b");
         if service_pid_on_a(&testbed) == Some(service) {
             testbed.fail("the service still runs on a");
@@ -84,8 +84,8 @@ fn resource_that_cannot_be_stopped_does_not_start_elsewhere() {
     let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
 
     let from = now();
-    let output = testbed.cluster.run_hearth("a", &["standby", "--no-wait"]).unwrap();
-    println!("standby: {} {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
+    let output = testbed.cluster.run_hearth("a", &["move", "--from", "a", "--no-wait"]).unwrap();
+    println!("move: {} {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
     testbed.wait_for_status("b", "the failed stop is shown, and the member may be active on a", |status| {
         let stuck = status.resources.iter().find(|resource| resource.id.contains("stuck"));
         status.failures.iter().any(|failure| failure.node == "a" && failure.action == "stop")

@@ -59,10 +59,13 @@ fn planned_moves_work_over_a_serial_line_alone() {
     assert_healthy(&testbed);
 
     let mut samples: Vec<FailoverSample> = Vec::new();
-    for (node, command, owner) in
-        [("a", "standby", "b"), ("a", "takeover", "a"), ("b", "takeover", "b"), ("b", "failback", "a")]
-    {
-        let requested_at = testbed.run_command(node, &[command]);
+    for (node, command, owner) in [
+        ("a", &["move", "--from", "a"][..], "b"),
+        ("a", &["move", "--to", "a"], "a"),
+        ("b", &["move", "--to", "b"], "b"),
+        ("b", &["move", "--back"], "a"),
+    ] {
+        let requested_at = testbed.run_command(node, command);
         testbed.wait_until_served_by(owner, requested_at);
         testbed.wait_until_settled(owner);
         let sample = testbed.sample(requested_at, now());
@@ -151,7 +154,7 @@ fn pair_works_over_a_9600_baud_line() {
     testbed.wait_until_settled("a");
     assert_healthy(&testbed);
 
-    let requested_at = testbed.run_command("a", &["standby"]);
+    let requested_at = testbed.run_command("a", &["move", "--from", "a"]);
     testbed.wait_until_served_by("b", requested_at);
     testbed.wait_until_settled("b");
     let sample = testbed.sample(requested_at, now());
@@ -197,7 +200,7 @@ fn serial_line_prevents_a_split_when_all_udp_is_dropped() {
         }
         let sample = testbed.sample(from, to);
 
-        let requested_at = testbed.run_command("a", &["standby"]);
+        let requested_at = testbed.run_command("a", &["move", "--from", "a"]);
         testbed.wait_until_served_by("b", requested_at);
         testbed.wait_until_settled("b");
         move_sample = Some(testbed.sample(requested_at, now()));

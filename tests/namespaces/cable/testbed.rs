@@ -168,7 +168,7 @@ impl Testbed {
         });
         let runs_elsewhere = |status: Status| status.groups.iter().any(|group| group.node.as_deref() != Some("a"));
         if self.cluster.status("a").is_ok_and(runs_elsewhere) {
-            self.run_command("a", &["takeover"]);
+            self.run_command("a", &["move", "--to", "a"]);
         }
         self.wait_until_settled("a");
         self

@@ -107,15 +107,23 @@ fn loss_of_the_witness_causes_no_outage() {
         let sample = testbed.sample(from, to);
         assert_a_keeps_address(testbed, &sample);
 
-        let from = testbed.run_command("a", &["standby"]);
+        let from = testbed.run_command("a", &["move", "--from", "a"]);
         testbed.wait_until_served_by("b", from);
         let to = testbed.observe_for(ms(500));
         let ownership = testbed.sample(from, to).ownership;
         if ownership.overlap > 0 || ownership.owner_sequence().last() != Some(&"b") {
-            testbed.fail(&format!("`hearth standby` did not work without the witness: {ownership:?}"));
+            testbed.fail(&format!("`hearth move` did not work without the witness: {ownership:?}"));
         }
         sample
     });
+}
+
+/// Runs `hb_takeover` on `node`. Unlike `hearth move`, it waits briefly for a reload that ends the node's role as a witness.
+fn run_hb_takeover(testbed: &Testbed, node: &str) -> std::process::Output {
+    let link = testbed.cluster.lab.host_dir(node).join("hb_takeover");
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_hearth"), link).unwrap();
+    let host = testbed.cluster.lab.host(node).unwrap();
+    host.command(std::path::Path::new("/mnt/hb_takeover")).arg("all").output().unwrap()
 }
 
 /// R-LEASE-8, R-LEASE-11: the cluster state lists c as a node, but c started with an ha.cf that made it a witness, so
@@ -131,7 +139,8 @@ fn owner_that_started_as_a_witness_reports_that_it_has_no_gate() {
             testbed.run_command(name, &["reload"]);
         }
 
-        let from = testbed.run_command("c", &["takeover"]);
+        let from = hearth_lab::now();
+        assert!(run_hb_takeover(&testbed, "c").status.success());
         testbed.wait_until_served_by("c", from);
         testbed.wait_until_settled("c");
 
@@ -173,13 +182,14 @@ fn owner_can_become_a_witness_and_a_node_again_by_reloads() {
             }
         };
 
-        let from = testbed.run_command("c", &["takeover"]);
+        let from = testbed.run_command("c", &["move", "--to", "c"]);
         testbed.wait_until_served_by("c", from);
         reload(Some("c"));
         testbed.wait_until_served_by("a", from);
 
         reload(None);
-        let taken_over_at = testbed.run_command("c", &["takeover"]);
+        let taken_over_at = hearth_lab::now();
+        assert!(run_hb_takeover(&testbed, "c").status.success());
         testbed.wait_until_served_by("c", taken_over_at);
         let to = testbed.observe_for(DEADTIME);
 
@@ -198,17 +208,13 @@ fn owner_can_become_a_witness_and_a_node_again_by_reloads() {
 fn witness_refuses_a_takeover_command() {
     let testbed = start_three_nodes(Some("c"), "");
     let from = hearth_lab::now();
-    let (host, legacy_command) = (testbed.cluster.lab.host("c").unwrap(), "/mnt/hb_takeover");
-    let link = testbed.cluster.lab.host_dir("c").join("hb_takeover");
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_hearth"), link).unwrap();
-
     let outputs = [
-        testbed.cluster.run_hearth("c", &["takeover"]).unwrap(),
-        host.command(std::path::Path::new(legacy_command)).arg("all").output().unwrap(),
+        (testbed.cluster.run_hearth("c", &["move", "--to", "c"]).unwrap(), "name another node"),
+        (run_hb_takeover(&testbed, "c"), "with one of: a, b"),
     ];
-    for output in outputs {
+    for (output, remedy) in outputs {
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-        let expected = ["c is a witness and cannot run resources", "with one of: a, b"];
+        let expected = ["c is a witness and cannot run resources", remedy];
         if output.status.success() || !expected.iter().all(|fragment| stderr.contains(fragment)) {
             testbed.fail(&format!("{}: {stderr}", output.status));
         }

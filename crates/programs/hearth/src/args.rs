@@ -113,23 +113,15 @@ pub(crate) enum Command {
     Monitor,
     /// Serve a read-only status page, Prometheus metrics and checks for load balancers
     Web(crate::web::WebOptions),
-    /// Move groups away from this node; see `hearth move --from`
-    Standby(crate::commands::MoveOptions),
-    /// Move groups to this node; see `hearth move --to`
-    Takeover(crate::commands::MoveOptions),
     /// Move a group, or all groups, to another node or back
     #[command(after_help = MOVE_HELP)]
-    Move(crate::commands::MoveToOptions),
-    /// Move every group to its preferred node; the same as `hearth move --back`
-    Failback(crate::commands::WaitOptions),
+    Move(crate::commands::MoveOptions),
     /// Show the cluster's events and their causes
     Timeline(crate::timeline::TimelineOptions),
     /// Explain why a resource is on its node, not on another, or stopped
     Why(crate::why::WhyOptions),
     /// Show where the resources of a file in crm syntax would run; needs no daemon
     Simulate(crate::simulate::SimulateOptions),
-    /// Explain why a resource is not on a node; the same as `hearth why RESOURCE NODE`
-    WhyNot(crate::simulate::WhyNotOptions),
     /// Show, change or translate the configuration in crm syntax; changes apply to all nodes
     #[command(subcommand)]
     Configure(ConfigureCommand),
@@ -138,8 +130,6 @@ pub(crate) enum Command {
     /// Clear failures once they are fixed; end a move or a quarantine
     #[command(after_help = CLEAR_HELP)]
     Clear(crate::commands::ClearOptions),
-    /// End the quarantine of a node, or clear failures; see `hearth clear`
-    Release(crate::commands::ReleaseOptions),
     /// Check the configuration files and explain them; starts nothing
     Check(crate::check::CheckOptions),
     /// Show the plan for this node's files, and install them everywhere
@@ -242,5 +232,4 @@ pub(crate) const COMMANDS_BY_TASK: &[(&str, &[&str])] = &[
     ("Configure", &["history", "rollback", "reload", "key", "agents", "configure", "simulate"]),
     ("Set up", &["setup", "disk", "realserver", "demo", "man", "completions"]),
     ("Migrate", &["import", "migrate"]),
-    ("Older forms", &["standby", "takeover", "failback", "release", "why-not"]),
 ];

@@ -2,6 +2,7 @@
 //! Nothing is run, because the suggested command does not always have the same effect as the original.
 
 use crate::error::{CliError, Exit};
+use clap::error::ContextKind;
 use hearth_display::sanitize;
 use std::process::ExitCode;
 
@@ -142,6 +143,16 @@ const ADVICE_BY_KEYWORDS: &[(&[&str], &str)] = &[
     (&["switchover"], "`hearth move {}{ NODE}`"),
 ];
 
+/// Maps the commands that Hearth has removed to advice. Only the name of the command is compared, because a resource may have
+/// the same name.
+const REMOVED_COMMANDS: &[(&str, &str)] = &[
+    ("standby", "`hearth move GROUP` or `hearth move --from NODE`; `hearth node drain` also keeps the node empty"),
+    ("takeover", "`hearth move GROUP NODE` or `hearth move --to NODE`"),
+    ("failback", "`hearth move --back`"),
+    ("release", "`hearth clear RESOURCE` or `hearth clear NODE`"),
+    ("why-not", "`hearth why RESOURCE NODE`"),
+];
+
 /// Maps options of `crm_resource` and `stonith_admin` to the keywords of the advice table. Each row is (program,
 /// option, keyword).
 const OPTION_KEYWORDS: &[(&str, &str, &str)] = &[
@@ -240,8 +251,10 @@ fn suggest_command(words: &[String]) -> Option<String> {
 }
 
 /// Returns an error with advice for an unknown subcommand of `hearth`, or `None` if there is no advice.
-pub(crate) fn unknown_command_error(words: &[String]) -> Option<CliError> {
-    let suggestion = suggest_command(words)?;
+pub(crate) fn unknown_command_error(words: &[String], error: &clap::Error) -> Option<CliError> {
+    let command = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
+    let removed = REMOVED_COMMANDS.iter().find(|(name, _)| command.as_deref() == Some(name));
+    let suggestion = removed.map(|(_, advice)| (*advice).to_owned()).or_else(|| suggest_command(words))?;
     let typed = words.iter().map(|word| sanitize(word)).collect::<Vec<_>>().join(" ");
     Some(CliError::new(Exit::Usage, format!("there is no `hearth {typed}`")).help(format!("use {suggestion}")))
 }

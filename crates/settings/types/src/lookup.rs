@@ -97,7 +97,7 @@ mod tests {
         assert_eq!(find("ngin"), None);
     }
 
-    /// Harm: `hearth takeover 10.0.0.5` moves 10.0.0.50.
+    /// Harm: `hearth move 10.0.0.5` moves 10.0.0.50.
     #[test]
     fn substring_matches_only_at_word_boundaries() {
         for (whole, part) in [

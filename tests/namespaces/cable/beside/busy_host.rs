@@ -86,7 +86,7 @@ impl Scene {
             // With thousands of interfaces, either node may stall at its start for longer than `deadtime`.
             let is_ready = || testbed.cluster.status("a").ok().filter(|status| status.health == "ok");
             wait_until(TIMEOUT, Duration::from_millis(500), is_ready).expect("the pair becomes healthy");
-            testbed.run_command("a", &["takeover"]);
+            testbed.run_command("a", &["move", "--to", "a"]);
         }
         let is_served = || (testbed.observer.responding_hosts() == ["a"]).then_some(());
         assert!(wait_until(TIMEOUT, Duration::from_millis(50), is_served).is_some(), "{program} does not start");

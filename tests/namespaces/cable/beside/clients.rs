@@ -30,7 +30,7 @@ fn waiting_clients_notice_a_failover() {
         let mut waiting = WaitingClients::connect(&testbed, ip, 1000);
         await_connection_list(&testbed, 1000);
         let from = if row_number == 74 {
-            testbed.run_command("a", &["standby", "--no-wait"])
+            testbed.run_command("a", &["move", "--from", "a", "--no-wait"])
         } else {
             testbed.cluster.lab.power_off("a").unwrap()
         };

@@ -81,7 +81,7 @@ fn median(mut times: Vec<f64>) -> f64 {
     times[times.len() / 2]
 }
 
-/// Returns the median time of `hearth standby` in milliseconds, with `per_line` addresses in each line of haresources.
+/// Returns the median time of `hearth move --from` in milliseconds, with `per_line` addresses in each line of haresources.
 fn median_hearth_move_ms(count: usize, per_line: usize) -> f64 {
     let line = |ips: &[String]| format!("a {}/eth0\n", ips.join("/eth0 "));
     let haresources = addresses(count).chunks(per_line).map(line).collect();
@@ -94,7 +94,7 @@ fn median_hearth_move_ms(count: usize, per_line: usize) -> f64 {
         let (from, to) = if run.is_multiple_of(2) { ("a", "b") } else { ("b", "a") };
         let (cpu, started_at) = (daemons_cpu(&cluster), now());
         let duration_ms = std::thread::scope(|scope| {
-            scope.spawn(|| cluster.run_command(from, &["standby"]).unwrap());
+            scope.spawn(|| cluster.run_command(from, &["move", "--from", from]).unwrap());
             millis(wait_for_addresses(&cluster, to, count) - started_at)
         });
 

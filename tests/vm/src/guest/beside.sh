@@ -110,7 +110,7 @@ for round in 1 2 3 4 5 6 7 8 9 10; do
     sleep 8; note lost
     machine a; other c
     # Who is lost three times within an hour is left out for minutes: a person says that it is well.
-    within 9 home || ask b release a
+    within 9 home || ask b clear a
     within 60 home || echo "FAILED nobody came home in round $round"
     sleep 8; note home
     kill $first $second

@@ -25,7 +25,7 @@ on client vm-talker keep /run/live 10.9.0.50:7 20 &
 all_live() { [ "$(cat /run/live)" = "20 0" ]; }
 verdict "20 connections live" within 20 all_live
 sleep 3
-ask a standby >/dev/null
+ask a move --from a >/dev/null
 verdict "b has the address after a standby" within 60 has b
 verdict "both answer there, too" within 20 shared
 verdict "a is still a real server" quietly on a hearth realserver check 10.9.0.50

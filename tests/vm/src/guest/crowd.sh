@@ -72,7 +72,7 @@ echo "--- a planned move"
 machine a
 joined() { ask b status --exit-code >/dev/null; }
 verdict "a is the standby" within 90 joined
-began=$(now); ask b standby >/dev/null &
+began=$(now); ask b move --from b >/dev/null &
 timed 3 "a has the addresses" has a
 empty() { ! table "$1" | grep -q ^TCP; }
 verdict "b's table is empty" empty b
@@ -81,7 +81,7 @@ verdict "8 connections survived the move" within 20 live
 echo "--- the director dies while its file is broken"
 echo broken >/etc/a/echo.balance
 kill -9 "$(director a)"
-ask a standby >/dev/null
+ask a move --from a >/dev/null
 verdict "b has the addresses" within 90 has b
 verdict "a's table is empty" empty a
 tail -n 30 /run/log.a; echo; tail -n 30 /run/log.b

@@ -126,7 +126,7 @@ cat /proc/swaps
 
 move() { # FROM TO
     local began; began=$(now)
-    ask "$1" standby 2>&1 | tail -3
+    ask "$1" move --from "$1" 2>&1 | tail -3
     for name in $names; do verdict "$name has moved from $1 to $2" within 70 runs "$2" "$name"; done
     echo "after $(since "$began")"
     same "$(cat /run/two 2>/dev/null)" "" && echo "ok nothing was mounted twice" || echo "FAILED something was mounted twice"

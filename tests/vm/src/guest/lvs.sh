@@ -82,7 +82,7 @@ counts() { ask "$1" lvs | awk '/^  ->/ { n += $5 } END { exit n < 100 }'; }
 stay() { verdict "100 connections $1" within 40 all_live || live; }
 stay "live"
 verdict "b knows them" within 20 knows b
-ask a standby >/dev/null
+ask a move --from a >/dev/null
 verdict "b has the addresses after a standby" within 60 has b
 sleep 3
 stay "survived the standby"
@@ -102,7 +102,7 @@ said=$(awk -v at="$began" '{ age = at - $1; young = age } $2 == "ended" { if (ag
 verdict "$said" [ $? = 0 ]
 machine b
 verdict "b knows them again after its boot" within 90 knows b
-ask a standby >/dev/null
+ask a move --from a >/dev/null
 verdict "b has the addresses again" within 60 has b
 sleep 3
 stay "survived the way back"

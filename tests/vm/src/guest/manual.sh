@@ -41,7 +41,7 @@ all_live() { [ "$(live)" = "20 0 20 0 20 0" ]; }
 stay() { verdict "20 connections each by DR, NAT and FULLNAT $1" within 20 all_live || live; }
 sleep 6
 stay "live"
-ask a standby; sleep 5
+ask a move --from a; sleep 5
 stay "survived the standby"
 crash b
 verdict "a has the addresses again" within 60 has a

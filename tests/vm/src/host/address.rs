@@ -90,7 +90,7 @@ impl AddressTestPair {
     }
 
     fn move_away(&mut self) -> anyhow::Result<()> {
-        self.run_in_guest(self.owner, "hearth standby 2>&1").map(drop)
+        self.run_in_guest(self.owner, &format!("hearth move --from {} 2>&1", GUEST_NAMES[self.owner])).map(drop)
     }
 
     /// Freezes the owner's daemon until the peer has taken over. The owner's kernel keeps running and still has the

@@ -4,13 +4,13 @@ mod options;
 
 pub(crate) use options::{
     AlertCommand, AlertTestOptions, ClearOptions, ConfirmOffOptions, FenceOptions, MaintenanceOptions, MoveOptions,
-    MoveToOptions, NodeStandbyOptions, ReleaseOptions, ResourceCommand, StopOptions, WaitOptions,
+    NodeStandbyOptions, ResourceCommand, StopOptions, WaitOptions,
 };
 
 use crate::connection::{Connection, RESPONSE_TIMEOUT, ReceiveOutcome, closed_error, print_reply, reply_error};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
-use hearth_api::{BalanceRequest, GroupSelector, NodeView, Reply, Request, ResourceAction, RunState};
+use hearth_api::{BalanceRequest, NodeView, Reply, Request, ResourceAction, RunState};
 use hearth_display::status::directors::run_dir;
 use hearth_display::{OutputStyle, sanitize};
 use hearth_runtime::director::query_all;
@@ -18,28 +18,10 @@ use std::io::{BufRead, IsTerminal};
 use std::path::Path;
 use std::time::Duration;
 
-pub(crate) fn run_standby(socket: &Path, options: &MoveOptions) -> Result<Exit, CliError> {
-    let selector = parse_selector(&options.groups)?;
-    run_command(
-        socket,
-        &Request::Standby { which: selector, wait: !options.wait.no_wait },
-        reply_timeout(&options.wait),
-    )
-}
-
-pub(crate) fn run_takeover(socket: &Path, options: &MoveOptions) -> Result<Exit, CliError> {
-    let selector = invert_for_takeover(parse_selector(&options.groups)?);
-    run_command(
-        socket,
-        &Request::Takeover { which: selector, wait: !options.wait.no_wait },
-        reply_timeout(&options.wait),
-    )
-}
-
-pub(crate) fn run_move(socket: &Path, options: MoveToOptions) -> Result<Exit, CliError> {
-    let MoveToOptions { resource: name, node, from, to, back, wait } = options;
+pub(crate) fn run_move(socket: &Path, options: MoveOptions) -> Result<Exit, CliError> {
+    let MoveOptions { resource: name, node, from, to, back, wait } = options;
     if back {
-        return run_failback(socket, &wait);
+        return run_command(socket, &Request::Failback { wait: !wait.no_wait }, reply_timeout(&wait));
     }
 
     let (from, to) = (from.filter(|node| !node.is_empty()), node.or(to));
@@ -48,10 +30,6 @@ pub(crate) fn run_move(socket: &Path, options: MoveToOptions) -> Result<Exit, Cl
         return Err(error.help("name another target, or omit --to"));
     }
     run_command(socket, &Request::Move { name, from, to, wait: !wait.no_wait }, reply_timeout(&wait))
-}
-
-pub(crate) fn run_failback(socket: &Path, options: &WaitOptions) -> Result<Exit, CliError> {
-    run_command(socket, &Request::Failback { wait: !options.no_wait }, reply_timeout(options))
 }
 
 pub(crate) fn node_standby(socket: &Path, options: NodeStandbyOptions) -> Result<Exit, CliError> {
@@ -82,10 +60,6 @@ pub(crate) fn clear_failures(socket: &Path, resource: Option<String>) -> Result<
         drop(query_all(run_dir(socket), &BalanceRequest::Clear));
     }
     run_command(socket, &Request::Clear { resource }, RESPONSE_TIMEOUT)
-}
-
-pub(crate) fn run_release(socket: &Path, name: String) -> Result<Exit, CliError> {
-    run_command(socket, &Request::Release { name }, RESPONSE_TIMEOUT)
 }
 
 pub(crate) fn reload_config(socket: &Path, force: bool) -> Result<Exit, CliError> {
@@ -209,44 +183,13 @@ fn reply_timeout(options: &WaitOptions) -> Duration {
     if options.no_wait { RESPONSE_TIMEOUT } else { Duration::from_secs(options.timeout) }
 }
 
-/// Parses a selection of groups: one of `all`, `local` and `foreign`, or a list of group names.
-pub(crate) fn parse_selector(words: &[String]) -> Result<GroupSelector, CliError> {
-    match words {
-        [] => Ok(GroupSelector::All),
-        [argument] if argument == "all" => Ok(GroupSelector::All),
-        [argument] if argument == "local" => Ok(GroupSelector::Local),
-        [argument] if argument == "foreign" => Ok(GroupSelector::Foreign),
-        names => match names.iter().find(|name| matches!(name.as_str(), "all" | "local" | "foreign")) {
-            None => Ok(GroupSelector::Groups(names.to_vec())),
-            Some(argument) => {
-                Err(CliError::new(Exit::Usage, format!("`{argument}` cannot be combined with group names"))
-                    .help("`hearth status` lists the groups"))
-            }
-        },
-    }
-}
-
-/// Swaps `local` and `foreign`. The operator means them relative to this node, but a takeover request interprets them
-/// relative to the node that gives up the groups.
-pub(crate) fn invert_for_takeover(selector: GroupSelector) -> GroupSelector {
-    match selector {
-        GroupSelector::Local => GroupSelector::Foreign,
-        GroupSelector::Foreign => GroupSelector::Local,
-        other => other,
-    }
-}
-
 /// Sends a command to the daemon, and prints its result.
 fn run_command(socket: &Path, request: &Request, timeout: Duration) -> Result<Exit, CliError> {
     let exit = print_reply(send_command(socket, request, timeout)?)?;
 
     let waited_for_move = matches!(
         request,
-        Request::Standby { wait: true, .. }
-            | Request::Takeover { wait: true, .. }
-            | Request::Move { wait: true, .. }
-            | Request::Failback { wait: true }
-            | Request::NodeStandby { wait: true, .. }
+        Request::Move { wait: true, .. } | Request::Failback { wait: true } | Request::NodeStandby { wait: true, .. }
     );
     if waited_for_move && let Ok(status) = crate::status::fetch_status(socket, RESPONSE_TIMEOUT) {
         // A group whose members are all running still counts as starting until its provider or load balancer sends it

@@ -15,15 +15,6 @@ pub(crate) struct WaitOptions {
 
 #[derive(Debug, Args)]
 pub(crate) struct MoveOptions {
-    /// Groups to move: all, local (those that prefer this node), foreign (the others), or group names [default: all]
-    #[arg(value_name = "all|local|foreign|GROUP")]
-    pub(crate) groups: Vec<String>,
-    #[command(flatten)]
-    pub(crate) wait: WaitOptions,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct MoveToOptions {
     /// Resource, group or clone, or a part of its name
     #[arg(value_name = "RESOURCE", required_unless_present_any = ["from", "to", "back"])]
     pub(crate) resource: Option<String>,
@@ -130,12 +121,6 @@ pub(crate) struct ConfirmOffOptions {
     /// Wait at most this many seconds; the confirmation remains valid after a timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct ReleaseOptions {
-    /// Node, group or resource
-    pub(crate) name: String,
 }
 
 #[derive(Debug, Args)]

@@ -1,6 +1,5 @@
 //! `hb_standby` and `hb_takeover`: send the command, and do not wait for the move to finish.
 
-use crate::commands::invert_for_takeover;
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::CliError;
 use crate::output::write_stdout;
@@ -46,6 +45,16 @@ pub(crate) fn run_hb_takeover(socket: &Path, arguments: &[String]) -> u8 {
         let which = if scope == "failback" { GroupSelector::Local } else { which };
         (String::new(), Request::Takeover { which: invert_for_takeover(which), wait: false })
     })
+}
+
+/// Swaps `local` and `foreign`. The operator means them relative to this node, but a takeover request interprets them
+/// relative to the node that gives up the groups.
+fn invert_for_takeover(selector: GroupSelector) -> GroupSelector {
+    match selector {
+        GroupSelector::Local => GroupSelector::Foreign,
+        GroupSelector::Foreign => GroupSelector::Local,
+        other => other,
+    }
 }
 
 fn send_handover_request(

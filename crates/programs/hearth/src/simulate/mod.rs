@@ -30,17 +30,15 @@ pub(crate) struct SimulateOptions {
     json: bool,
 }
 
-#[derive(Debug, Args)]
+/// The arguments of `hearth why RESOURCE NODE`.
 pub(crate) struct WhyNotOptions {
-    /// A resource, group or clone
+    /// A resource, group or clone.
     pub(crate) resource: String,
-    /// The node on which the resource is not running
+    /// The node on which the resource is not running.
     pub(crate) node: String,
-    /// Simulate this file, in crm syntax or XML, instead of querying hearthd; `-` is stdin
-    #[arg(long, short, value_name = "FILE")]
+    /// The file to simulate instead of querying hearthd; `-` is stdin.
     pub(crate) config: Option<PathBuf>,
-    /// Directory of ha.cf
-    #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d", conflicts_with = "config")]
+    /// The directory of resources.crm.
     pub(crate) directory: PathBuf,
 }
 

@@ -68,7 +68,7 @@ fn parse_priorities(listed: &[NodeName], words: &[Word<'_>]) -> Parsed<NodePrior
     Ok(nodes)
 }
 
-/// Parses `priority::NODE=NUMBER...`. The priorities must follow the list of nodes, because `hearth failback` and the
+/// Parses `priority::NODE=NUMBER...`. The priorities must follow the list of nodes, because `hearth move --back` and the
 /// status treat the first node as the preferred one.
 fn parse_bases(listed: &[NodeName], word: &Word<'_>) -> Parsed<NodePriorities> {
     let mut nodes = NodePriorities::new();

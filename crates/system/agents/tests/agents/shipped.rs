@@ -109,7 +109,11 @@ async fn customised_sample_script_runs_a_service() {
 fn scripts_of_native_agents_check_locally_and_delegate_moves_to_the_cluster() {
     in_network_namespace(async {
         let site = TestSite::new();
-        site.write_script("hearth", &format!("echo \"$*\" >>{}", site.file("asked").display()));
+        let responses = r#"case $1 in status) echo '  "local": "a",' ;; owns) [ "$2" = 10.77.0.50 ] ;; esac"#;
+        site.write_script(
+            "hearth",
+            &format!("[ $1 != move ] || echo \"$*\" >>{}\n{responses}", site.file("asked").display()),
+        );
         let script = |name: &str, args: &str| {
             let path = repository_root().join("resources/heartbeat").join(name);
             format!("PATH={}:$PATH {} {args}", site.dir.path().join("resource.d").display(), path.display())
@@ -123,7 +127,8 @@ fn scripts_of_native_agents_check_locally_and_delegate_moves_to_the_cluster() {
         assert!(run_shell(&script("IPaddr", "10.77.0.50 start")), "the address is already on this node");
         assert!(run_shell(&script("IPaddr", "10.77.0.50/24 stop")));
         assert!(run_shell(&script("Filesystem", "/dev/sdb1 /nowhere ext4 start")));
-        assert_eq!(site.read_file("asked"), "standby 10.77.0.50\ntakeover Filesystem::/dev/sdb1::/nowhere\n");
+        assert!(!run_shell(&script("Filesystem", "proc /proc proc stop")), "the group is running on another node");
+        assert_eq!(site.read_file("asked"), "move 10.77.0.50\nmove Filesystem::/dev/sdb1::/nowhere a\n");
     });
 }
 

@@ -147,7 +147,7 @@ impl StoragePair {
         self.wait_until_healthy(STEP_TIMEOUT, check)?;
 
         let began = Instant::now();
-        self.run_guest_command(self.owner, "hearth standby")?;
+        self.run_guest_command(self.owner, &format!("hearth move --from {}", GUEST_NAMES[self.owner]))?;
         self.owner = self.standby();
         self.wait_for_write(self.owner, began, STEP_TIMEOUT)?;
         print_write_gap(&format!("moved to {}", GUEST_NAMES[self.owner]), &self.testbed.checker, began);
