@@ -39,7 +39,7 @@ pub struct Gate {
     rules: GateRules,
     /// The interface of each address that is on a virtual MAC.
     virtual_macs: BTreeMap<ScopedIp, String>,
-    /// True while the gate table of another release or mode is still open, and this gate drops nothing. The old table
+    /// True while the gate table of another mode is still open, and this gate drops nothing. The old table
     /// stays in effect until the first renewal, so that an upgrade loses no packet.
     is_bypassed: bool,
     /// The contents of the tables after the latest build; `None` if the gate is not installed.

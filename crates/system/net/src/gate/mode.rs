@@ -14,7 +14,7 @@ use std::time::Duration;
 /// The family and name of an nftables table.
 pub(super) type TableId = (TableFamily, &'static str);
 
-/// The tables of all modes, and the netdev tables of earlier releases and saved rule sets.
+/// The tables of all modes, and the netdev tables of saved rule sets.
 pub(super) const ALL_GATE_TABLES: [TableId; 5] = [
     (NETDEV, OWNED_GATE_TABLE),
     (INET, fallback::TABLE),

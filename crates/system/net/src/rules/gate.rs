@@ -49,16 +49,14 @@
 use super::rule::{NETWORK_HEADER, RuleBuilder};
 use super::{
     ADDRESS_FAMILIES, ALIVE_SET, ARMED_SET, ARP, AddressFamilySets, BYPASS_SET, Direction, DropReason, EGRESS,
-    FLAG_KEY, HEARTH_MARK, INCOMING, INET, INGRESS, LINK_LOCAL, MARK_KEY, MARK_PREFIX, NETDEV, NftBatch,
-    OLD_BYPASS_SET, OUTGOING, V4, V6, VIRTUAL_MAC, encode_identifier,
+    FLAG_KEY, HEARTH_MARK, INCOMING, INET, INGRESS, LINK_LOCAL, MARK_KEY, NETDEV, NftBatch, OUTGOING, V4, V6,
+    VIRTUAL_MAC, encode_identifier,
 };
 use crate::scoped::{ScopedIp, pad_interface_name};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The highest byte of the marks of release 0.2.0 and earlier.
-const LEGACY_MARK: u32 = 0x4a00_0000;
 /// The number of renewal steps. A tick renews the gate for 1/16 to 15/16 of the lease.
 const RENEWAL_STEP_COUNT: u32 = 15;
 /// The shortest usable timeout. The kernel counts in jiffies of up to 10 ms, and a timeout of less than one jiffy would
@@ -86,9 +84,6 @@ impl NftBatch {
     pub fn add_gate(&mut self, gate: &GateRules) {
         self.create_set(ARMED_SET, V4.key, true);
         self.create_set(ALIVE_SET, MARK_KEY, true);
-        // The table may be that of an earlier release. The set is created first, because a missing one cannot be deleted.
-        self.create_set(OLD_BYPASS_SET, MARK_KEY, true);
-        self.delete_set(OLD_BYPASS_SET);
         self.create_set(BYPASS_SET, MARK_KEY, true);
         self.flush_set(BYPASS_SET);
         self.create_set(VIRTUAL_MAC.open, VIRTUAL_MAC.key, false);
@@ -138,11 +133,6 @@ impl NftBatch {
         self.add_drop_rules();
 
         self.add_renewal_rules(gate.lease);
-        // After a downgrade, the daemon builds its own gate and does not know this table, which would silence its addresses.
-        self.add_rule("tick", "marks of earlier releases", |rule| {
-            let rule = rule.load_meta(libc::NFT_META_MARK as u32).bitwise(&MARK_PREFIX.to_ne_bytes(), &[0; 4]);
-            rule.equals(&LEGACY_MARK.to_ne_bytes()).load_constant(FLAG_KEY).update_element(BYPASS_SET, HOUR);
-        });
     }
 
     /// Adds the chains that attach the netdev table to an interface.

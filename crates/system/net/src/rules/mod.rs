@@ -22,7 +22,7 @@ pub use port::PortGuard;
 pub use traffic_block::TrafficBlock;
 pub use transaction::{GateError, commit_batch};
 
-/// The name of the netdev gate as nft reads it from a saved rule set, and in earlier releases.
+/// The name of the netdev gate as nft reads it from a saved rule set.
 pub const SAVED_GATE_TABLE: &str = "hearth";
 /// The name of the netdev gate. [`owned`] explains the trailing space.
 pub const OWNED_GATE_TABLE: &str = "hearth ";
@@ -51,7 +51,6 @@ pub const NEW_RULE: u16 = NFTABLES_SUBSYSTEM | 6;
 pub const GET_RULE: u16 = NFTABLES_SUBSYSTEM | 7;
 pub const DEL_RULE: u16 = NFTABLES_SUBSYSTEM | 8;
 pub const NEW_SET: u16 = NFTABLES_SUBSYSTEM | 9;
-pub const DEL_SET: u16 = NFTABLES_SUBSYSTEM | 11;
 pub const NEW_ELEMENT: u16 = NFTABLES_SUBSYSTEM | 12;
 pub const GET_ELEMENT: u16 = NFTABLES_SUBSYSTEM | 13;
 pub const DEL_ELEMENT: u16 = NFTABLES_SUBSYSTEM | 14;
@@ -147,8 +146,6 @@ const ARMED_SET: &str = "ticks";
 const ALIVE_SET: &str = "alive";
 /// The set that holds [`FLAG_KEY`] while another table acts as the gate, so that this one drops nothing.
 pub const BYPASS_SET: &str = "bypassed";
-/// The name of that set in release 0.3.0, which is a keyword in nft 0.9.8.
-const OLD_BYPASS_SET: &str = "bypass";
 /// The only element of the sets that serve as boolean flags.
 const FLAG_KEY: u32 = 1;
 
@@ -300,11 +297,6 @@ impl NftBatch {
             let byte_order: u32 = if [MARK_KEY, NAME_KEY].contains(&key) { 1 } else { 2 };
             message.attribute(13, &[[0, 4].as_slice(), &byte_order.to_ne_bytes()].concat());
         });
-    }
-
-    /// Deletes a set that no rule uses.
-    fn delete_set(&mut self, name: &str) {
-        self.add_message(DEL_SET, 0, format!("removing the old set {name}"), |message| message.text(SET_NAME, name));
     }
 
     pub fn flush_set(&mut self, set: &str) {

@@ -3,9 +3,7 @@
 use crate::address::{make_address_request, spec};
 use crate::gate::{ping_for, scoped_ip};
 use crate::netns::{PeerHost, command_output, connect_pair, run, wait_until};
-use hearth_net::{
-    AddressAgent, Gate, GateMode, PortGuard, Relay, ScopedIp, TickOutcome, TrafficBlock, remove_saved_tables,
-};
+use hearth_net::{AddressAgent, Gate, PortGuard, Relay, ScopedIp, TickOutcome, TrafficBlock, remove_saved_tables};
 use hearth_types::OpAction;
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -96,22 +94,6 @@ fn the_gate_loads_after_any_number_of_round_trips() {
     }
 }
 
-/// Harm: after an upgrade, the table keeps a set whose name nft 0.9.8 cannot parse.
-#[test]
-#[ignore = "needs root: ./run test"]
-fn the_gate_drops_the_set_of_an_earlier_release() {
-    let _peer = connect_pair();
-    let table = if Gate::open(LEASE).unwrap().mode() == GateMode::Fallback { "inet" } else { "netdev" };
-    let name = if table == "inet" { "hearth-gate" } else { "hearth " };
-    let set =
-        format!(r#""family": "{table}", "table": "{name}", "name": "bypass", "type": "mark", "flags": ["timeout"]"#);
-    drop(full_gate());
-    let json = format!(r#"{{"nftables": [{{"add": {{"set": {{{set}}}}}}}]}}"#);
-    assert!(Command::new("nft").args(["-j", &json]).status().unwrap().success());
-    let _gate = full_gate();
-    assert!(!command_output("nft list ruleset").contains("set bypass {"));
-}
-
 /// Harm: Hearth is removed from a node, and the saved gate silences the address for whatever manages it now.
 #[test]
 #[ignore = "needs root: ./run test"]
@@ -154,18 +136,18 @@ fn the_table_of_a_planned_move_loads_again() {
     PeerHost::new().run(move || load_ruleset(&saved));
 }
 
-/// The parts of the gate of release 0.2.0 that matter here. Its marks begin with 0x4a.
-const EARLIER_GATE: &str = "table netdev hearth {
+/// An open gate in a table that the present mode does not use.
+const OTHER_GATE: &str = "table netdev hearth {
     set alive { type mark; flags dynamic,timeout; elements = { 1 timeout 1m }; }
 }";
 
-/// Harm: an upgrade blocks the address between the creation of the new gate and its first renewal.
+/// Harm: a change of the gate's form blocks the address between the creation of the new gate and its first renewal.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_open_gate_of_an_earlier_release_is_replaced_at_the_first_renewal() {
+fn an_open_gate_in_another_table_is_replaced_at_the_first_renewal() {
     let peer = connect_pair();
     run(&format!("ip addr add {VIP}/24 dev eth0"));
-    load_ruleset(EARLIER_GATE);
+    load_ruleset(OTHER_GATE);
     let mut gate = Gate::open(LEASE).unwrap();
     gate.configure(&[scoped_ip(VIP)], &["eth0".into()]).unwrap();
     wait_until("the address responds before the first tick", || virtual_ip_responds(&peer));
@@ -173,18 +155,4 @@ fn the_open_gate_of_an_earlier_release_is_replaced_at_the_first_renewal() {
     assert_eq!(command_output("nft list tables"), "table netdev hearth \n");
     renew_gate(&mut gate, &[]);
     assert!(!virtual_ip_responds(&peer));
-}
-
-/// Harm: after a downgrade, the gate that the newer daemon has left silences the addresses.
-#[test]
-#[ignore = "needs root: ./run test"]
-fn a_renewal_by_an_earlier_release_disables_the_gate() {
-    let peer = connect_pair();
-    run(&format!("ip addr add {VIP}/24 dev eth0"));
-    Gate::open(LEASE).unwrap().configure(&[scoped_ip(VIP)], &["eth0".into()]).unwrap();
-    assert!(!virtual_ip_responds(&peer));
-    let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket2::SockRef::from(&socket).set_mark(0x4a00_6400).unwrap();
-    socket.send_to(b"", "127.0.0.1:9").unwrap();
-    wait_until("the address responds", || virtual_ip_responds(&peer));
 }
