@@ -45,7 +45,7 @@ pub fn is_important_event(event: &TimelineEvent) -> bool {
 }
 
 /// Returns true if the subject of an event is a group, rather than the resource with the same id.
-pub fn is_about_group(event: &TimelineEvent) -> bool {
+fn is_about_group(event: &TimelineEvent) -> bool {
     event.name.starts_with("group-") || event.name == "move-ended"
 }
 
@@ -55,16 +55,6 @@ pub fn event_sentence(event: &TimelineEvent) -> String {
     let names_subject =
         matches!(&*event.subject, "" | "record") || is_about_group(event) || event.text.contains(&event.subject);
     if names_subject { event.text.clone() } else { format!("{}: {}", event.subject, event.text) }
-}
-
-/// Returns the text of an event. An earlier release wrote the id of a group into the text, and that id is replaced with
-/// the group's name.
-pub fn event_text(status: &Status, event: &TimelineEvent) -> String {
-    let text = event_sentence(event);
-    match status.groups.iter().find(|group| is_about_group(event) && group.id == event.subject) {
-        Some(group) if !text.contains(group.label()) => text.replacen(&group.id, group.label(), 1),
-        _ => text,
-    }
 }
 
 /// Returns the headline for the whole cluster.

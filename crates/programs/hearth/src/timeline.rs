@@ -6,7 +6,6 @@ use crate::output::{json_lines, write_stdout};
 use crate::past_events::{self, EventQuery};
 use clap::Args;
 use hearth_api::{BalanceView, Reply, Request, Status, TimelineEvent};
-use hearth_display::labels::is_about_group;
 use hearth_display::status::directors::run_dir;
 use hearth_display::timeline::{DetailFilter, TimelineRenderer};
 use hearth_display::{OutputStyle, Page, Tone, clock};
@@ -15,10 +14,6 @@ use hearth_types::lookup::{NameMatch, closest_matches};
 use jiff::ZonedDateTime;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
-
-/// The timeout of the status query that supplies the group names. If the query fails, events show group ids instead.
-const GROUP_NAMES_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub(crate) struct TimelineOptions {
@@ -81,7 +76,6 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
             eprintln!("note: no configured node, group or resource is named `{}`", hearth_display::sanitize(name));
         }
         query.subjects.iter_mut().for_each(|all| all.extend(subjects.iter().flatten().cloned()));
-        renderer.status = Some(status);
     }
 
     let mut timeout = Some(RESPONSE_TIMEOUT);
@@ -108,9 +102,6 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
         }
 
         batch.events.retain(|event| event.wall_ms >= since_ms);
-        if !options.json && renderer.status.is_none() && batch.events.iter().any(is_about_group) {
-            renderer.status = crate::status::fetch_status(socket, GROUP_NAMES_TIMEOUT).ok();
-        }
         if !write_stdout(&render_batch(&batch, &mut renderer, options, style)?)? || !options.follow {
             return Ok(Exit::Success);
         }

@@ -4,7 +4,7 @@ use crate::failover::Failover;
 use crate::html::{Html, format_time};
 use hearth_api::{Status, TimelineEvent};
 use hearth_display::clock::format_duration_ms;
-use hearth_display::labels::{event_text, is_important_event};
+use hearth_display::labels::{event_sentence, is_important_event};
 
 /// The number of failovers that are visible without expanding the list.
 const FAILOVERS_SHOWN: usize = 2;
@@ -113,13 +113,13 @@ pub(super) fn timeline_section(status: &Status, events: &[TimelineEvent]) -> Htm
         html.text(format_time(event.wall_ms, status.wall_ms))
             .raw("</time> <span>")
             .raw(severity)
-            .prose(&event_text(status, event));
+            .prose(&event_sentence(event));
 
         // A cause that consecutive events share is shown once.
         let is_new_cause = event.cause != std::mem::replace(&mut previous_cause, event.cause);
         let new_cause_id = event.cause.filter(|_| is_new_cause);
         if let Some(cause) = new_cause_id.and_then(|id| events.iter().find(|other| other.id == id)) {
-            html.raw("<span class=cause>Cause: ").text(event_text(status, cause)).raw("</span>");
+            html.raw("<span class=cause>Cause: ").text(event_sentence(cause)).raw("</span>");
         }
         html.raw("</span></li>");
     }

@@ -5,9 +5,9 @@ mod filter;
 pub use filter::DetailFilter;
 
 use crate::clock;
-use crate::labels::{event_sentence, event_text};
+use crate::labels::event_sentence;
 use crate::page::{OutputStyle, Page, Tone};
-use hearth_api::{Status, TimelineEvent};
+use hearth_api::TimelineEvent;
 use jiff::civil::Date;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,8 +19,6 @@ const MAX_TRACKED_EVENTS: usize = 10_000;
 /// Renders events as lines, and keeps the state from earlier events that the next line depends on.
 #[derive(Debug, Default)]
 pub struct TimelineRenderer {
-    /// The source of the groups' names, if a daemon is running.
-    pub status: Option<Status>,
     day: Option<Date>,
     incarnation: Option<String>,
     last_id: u64,
@@ -48,7 +46,6 @@ impl TimelineRenderer {
         if event.id > 0 && (event.incarnation != self.incarnation || event.id <= self.last_id) {
             // A new incarnation of hearthd numbers its events from 1 again.
             *self = TimelineRenderer {
-                status: self.status.take(),
                 day: self.day,
                 incarnation: event.incarnation.clone(),
                 ..TimelineRenderer::default()
@@ -84,7 +81,7 @@ impl TimelineRenderer {
         page.push_styled(Tone::Dim, &format!(" {delta:>14}")).push(&format!(" {marker} "));
         page.push(&"   ".repeat(depth.saturating_sub(1))).push(if depth > 0 { "-> " } else { "" });
 
-        let sentence = self.status.as_ref().map_or_else(|| event_sentence(event), |status| event_text(status, event));
+        let sentence = event_sentence(event);
         match tone {
             Some(tone) => page.push_styled(tone, &sentence),
             None => page.push(&sentence),
@@ -107,7 +104,6 @@ impl TimelineRenderer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hearth_api::Reply;
     use jiff::tz::TimeZone;
 
     fn event(id: u64, cause: Option<u64>) -> TimelineEvent {
@@ -134,18 +130,6 @@ mod tests {
         }
         assert_eq!(renderer.depths.len(), MAX_TRACKED_EVENTS);
         assert_eq!(renderer.tracked_ids.len(), MAX_TRACKED_EVENTS);
-    }
-
-    #[test]
-    fn a_group_is_shown_by_its_name() {
-        let reply = serde_json::from_str(include_str!("../../../../../tests/cargo/cli/replies/healthy.json")).unwrap();
-        let Reply::Status { mut status } = reply else { panic!("not a status") };
-        (status.groups[0].id, status.groups[0].name) = ("web".into(), Some("shop".into()));
-        let assigned = TimelineEvent { name: "group-assigned".into(), incarnation: Some("1".into()), ..event(1, None) };
-        let style = OutputStyle { colour: false, is_terminal: false, zone: TimeZone::UTC };
-        let mut renderer = TimelineRenderer { status: Some(*status), ..TimelineRenderer::default() };
-        let text = renderer.render(&[assigned, event(2, None)], 0, &style);
-        assert!(text.contains("shop moved") && text.ends_with("web moved\n"), "{text}");
     }
 
     #[test]

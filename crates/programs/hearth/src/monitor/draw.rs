@@ -43,7 +43,7 @@ pub(super) fn draw_screen(frame: &mut Frame<'_>, screen: &MonitorScreen) {
         frame,
         timeline_area,
         title,
-        rows::timeline_lines(screen, status, timeline_area.width.into(), timeline_area.height.into()),
+        rows::timeline_lines(screen, timeline_area.width.into(), timeline_area.height.into()),
         0,
     );
 

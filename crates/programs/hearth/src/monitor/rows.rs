@@ -96,18 +96,13 @@ pub(super) fn node_lines(screen: &MonitorScreen, status: &Status, width: usize, 
 }
 
 /// Returns the newest events that fit below a heading.
-pub(super) fn timeline_lines(
-    screen: &MonitorScreen,
-    status: &Status,
-    width: usize,
-    height: usize,
-) -> Vec<Line<'static>> {
+pub(super) fn timeline_lines(screen: &MonitorScreen, width: usize, height: usize) -> Vec<Line<'static>> {
     let shown = screen.events.iter().rev().filter(|event| screen.is_verbose || labels::is_important_event(event));
-    shown.flat_map(|event| event_lines(screen, status, event, width)).take(height.saturating_sub(1)).collect()
+    shown.flat_map(|event| event_lines(screen, event, width)).take(height.saturating_sub(1)).collect()
 }
 
 /// Returns the lines of one event. Warnings and errors are wrapped, and other events are cut at the margin.
-fn event_lines(screen: &MonitorScreen, status: &Status, event: &TimelineEvent, width: usize) -> Vec<Line<'static>> {
+fn event_lines(screen: &MonitorScreen, event: &TimelineEvent, width: usize) -> Vec<Line<'static>> {
     let (marker, style) = match event.severity.as_str() {
         "error" => ('E', screen.style(Tone::Bad)),
         "warning" => ('W', screen.style(Tone::Warn)),
@@ -116,7 +111,7 @@ fn event_lines(screen: &MonitorScreen, status: &Status, event: &TimelineEvent, w
 
     let time = clock::local_time(event.wall_ms, &screen.zone).strftime("%H:%M:%S").to_string();
     let mut prefix = format!("  {time} {marker} ");
-    let text = sanitize(&labels::event_text(status, event)).into_owned();
+    let text = sanitize(&labels::event_sentence(event)).into_owned();
     let text_width = width.saturating_sub(prefix.len());
     let parts = if marker == ' ' { vec![shorten_text(&text, text_width)] } else { wrap_text(&text, text_width) };
 
