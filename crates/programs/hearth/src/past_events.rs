@@ -82,13 +82,7 @@ pub(crate) fn read_events(directory: &Path, first: Option<&TimelineEvent>, query
             IncarnationSource::Recorded { files, version, .. } => (confirmed::confirmed_events(&files), Some(version)),
         };
 
-        // An older daemon does not report its incarnation, so an event is also recognized by its id and time.
-        let is_current = |first: &&TimelineEvent| {
-            let is_same = |event: &TimelineEvent| (event.id, event.at_ns) == (first.id, first.at_ns);
-            let is_same_incarnation =
-                |event: &TimelineEvent| first.incarnation.is_some() && event.incarnation == first.incarnation;
-            events.iter().any(|event| is_same_incarnation(event) || is_same(event))
-        };
+        let is_current = |first: &&TimelineEvent| events.iter().any(|event| event.incarnation == first.incarnation);
         if let Some(first) = first.filter(is_current) {
             events.retain(|event| event.id < first.id);
             if first.id == 1 {
