@@ -166,10 +166,7 @@ fn clean_up_state() -> anyhow::Result<()> {
     files::ignore_missing(Path::new(RUN_DIR), std::fs::remove_dir_all(RUN_DIR))?;
     let units = std::fs::read_dir("/run/systemd/system").into_iter().flatten().filter_map(Result::ok);
     for directory in units.map(|entry| entry.path()).filter(|path| path.is_dir()) {
-        // A daemon of release 0.3.0 uses the second name.
-        for name in ["zz-hearth.conf", "50-hearth.conf"] {
-            files::remove_if_exists(&directory.join(name))?;
-        }
+        files::remove_if_exists(&directory.join("zz-hearth.conf"))?;
     }
 
     let _ = system::run_program(&["systemctl", "reset-failed", HEARTHD_UNIT]);
