@@ -32,6 +32,7 @@ mod import;
 mod import_check;
 mod import_keepalived;
 mod interface;
+mod package_guard;
 mod remote;
 mod replay;
 mod report;

@@ -16,6 +16,7 @@ fail() {
 put() { install -D -m "${3:-644}" /dev/stdin "$LAB/$1/root$2"; }
 # status_member NODE NAME: prints a member of the node's JSON status.
 status_member() { on "$1" hearth status --json | python3 -c 'import json, sys; print(json.load(sys.stdin)[sys.argv[1]])' "$2"; }
+uses_protocol() { [ "$(status_member web1 wire)" = "$1" ] && [ "$(status_member web2 wire)" = "$1" ]; }
 is_healthy() { on web1 hearth status --exit-code && on web2 hearth status --exit-code; }
 serves() { is_healthy && on "$1" test -e /run/echo && [ -n "$(on "$1" ip addr show to $ADDRESS)" ]; }
 
@@ -42,11 +43,12 @@ install_deb() {
     on "$1" sh -c 'dpkg --install /root/*.deb' | sed -n '/^hearth:/p'
 }
 
+# start_cluster [LINE]: the line is added to ha.cf.
 start_cluster() {
     local node
     for node in web1 web2; do
         printf 'auth 1\n1 sha256 key-of-this-test\n' | put $node /etc/ha.d/authkeys 600
-        printf '%s\n' 'node web1 web2' 'bcast eth0 eth1' 'auto_failback off' | put $node /etc/ha.d/ha.cf
+        printf '%s\n' 'node web1 web2' 'bcast eth0 eth1' 'auto_failback off' "${1:-}" | put $node /etc/ha.d/ha.cf
         echo "web1 $ADDRESS/24/eth0 echo-service" | put $node /etc/ha.d/haresources
         put $node /usr/local/bin/echo-server 755 <<'PERL'
 #!/usr/bin/perl
