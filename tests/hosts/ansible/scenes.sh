@@ -199,27 +199,32 @@ log_installation() {
     echo 'date +%s%N >/root/ended' >>DEBIAN/postinst
 }
 
-# Makes the package behave like a release from before `hearth apply`.
-remove_apply() {
+# Makes the package behave like a release that does not accept the second address.
+reject_second_address() {
     mv usr/bin/hearth usr/bin/hearth.real
     rm usr/lib/systemd/system-generators/hearth-generator
-    # shellcheck disable=SC2016
-    printf '#!/bin/sh\n[ "$1" != apply ] || { echo "unrecognized subcommand" >&2; exit 3; }\nexec "$0.real" "$@"\n' >usr/bin/hearth
+    cat >usr/bin/hearth <<'SCRIPT'
+#!/bin/sh
+for argument; do
+    ! grep -qs 10.77.0.51 "$argument/haresources" || { echo "unknown resource" >&2; exit 6; }
+done
+exec "$0.real" "$@"
+SCRIPT
     chmod 755 usr/bin/hearth
 }
 
 scene_upgrade() {
     clean_hosts "$1" "$2" web1 web2
     local old new pid
-    old=$(repack "$2" 90.0-1 remove_apply) new=$(repack "$2" 90.1-1 log_installation)
+    old=$(repack "$2" 90.0-1 reject_second_address) new=$(repack "$2" 90.1-1 log_installation)
     changes "a new cluster" -e hearth_package="$old"
-    is_idempotent "a release without hearth apply" -e hearth_package="$old"
+    is_idempotent "with the older package" -e hearth_package="$old"
     begin_service_watch
     pid=$(daemon_pid web1)
 
     set_variable hearth_package "$new"
     set_variable hearth_haresources "web1 $VIP/24/eth0 systemd:nginx"$'\nweb2 10.77.0.51/24/eth0'
-    refuses "cannot apply the new \`wire_version\`" -e "$(as_json hearth_ha_cf "$HA_CF"$'\nwire_version 6')"
+    refuses "cannot apply the new \`wire_version\`" -e "$(as_json hearth_ha_cf "$HA_CF"$'\nwire_version 8')"
     predicts "an upgrade"
     changes "an upgrade, and a change that needs it"
     require "the new version" test "$(installed_version web1) $(installed_version web2)" = "90.1-1 90.1-1"
@@ -279,22 +284,13 @@ scene_nodes() {
     end_service_watch "changing the nodes"
 }
 
-# A cluster in which `hearth apply` is unavailable, first because of its protocol version and then for lack of quorum.
-scene_without_apply() {
+# A cluster in which `hearth apply` is unavailable for lack of quorum.
+scene_without_quorum() {
     clean_hosts "$1" "$2" web1 web2 web3
     inventory web1 web2 web3
-    set_variable hearth_ha_cf "${HA_CF/web2/web2 web3}"$'\nwire_version 5'
-    set_variable hearth_haresources "web1 $VIP/24/eth0"
-    changes "a new cluster with protocol version 5"
-    is_idempotent "with protocol version 5"
-    refuses "protocol version 5 is in use" -e "$(as_json hearth_haresources "web2 $VIP/24/eth0")"
-
-    local name
-    for name in web1 web2 web3; do
-        on $name sh -c 'sed -i /wire_version/d /etc/ha.d/ha.cf && hearth reload' >/dev/null
-    done
     set_variable hearth_ha_cf "${HA_CF/web2/web2 web3}"
-    within 60 "the protocol version is raised" on web1 hearth history
+    set_variable hearth_haresources "web1 $VIP/24/eth0"
+    changes "a new cluster"
     on web2 systemctl stop hearthd
     on web3 systemctl stop hearthd
     within 30 "web1 has lost quorum" on web1 sh -c 'hearth status --json | grep "\"quorum\": false"'

@@ -124,7 +124,6 @@ def inspect_daemon(module: Any, status: Dict[str, Any], config: str) -> Dict[str
         "needs_restart": needs_restart,
         "needs_pin": wire_version_of(module.params["ha_cf"]) not in (None, wire_version_of(hearth.read(hearth.DIRECTORY + "/ha.cf"))),
         "needs_key": bool(wanted) and hearth.terminated(wanted) != current,
-        "has_old_protocol": (status.get("wire") or 0) < hearth.APPLY_PROTOCOL,
         "cluster_nodes": [node["name"].lower() for node in status["nodes"]],
         "live_nodes": hearth.live_nodes(status),
         "group_count": sum(group["node"] == status["local"] for group in status["groups"]),

@@ -13,8 +13,6 @@ FOOTER = "# Managed by Ansible. The next run of the playbook undoes other change
 # Holds the systemd invocation ID of a daemon that has not loaded all of its settings.
 RESTART_MARK = "/run/hearth/ansible-restart"
 NO_DAEMON = 4
-# The protocol version that `hearth apply` needs.
-APPLY_PROTOCOL = 6
 
 
 def read(path: str) -> Optional[str]:

@@ -1,36 +1,27 @@
 ---
-# The cluster raises its protocol version 15 s after the last upgrade, and `hearth apply` may depend on that.
-# It exits with 2 until then. An error that outlasts the attempts is reported below.
 - name: Ask the cluster what would change
   ansible.builtin.command:
     argv: "{{ _hearth_apply_command + ['--dry-run'] }}"
   register: _hearth_dry_run
-  until: _hearth_is_upgraded is not defined or _hearth_dry_run.rc != 2 or _hearth_dry_run.attempts > 15
-  retries: 16
-  delay: 2
   when: _hearth_is_leader | bool
   check_mode: false
   changed_when: false
   failed_when: false
 
+# Exit code 5 is from a cluster without quorum.
 - name: Evaluate the plan
   ansible.builtin.set_fact:
     _hearth_plan: "{{ _hearth_result.stdout | from_json if _hearth_result.rc in [0, 1] else {'changed': false, 'restart_needed': false} }}"
     _hearth_apply_later: "{{ _hearth_needs_upgrade | bool }}"
     _hearth_refusal: >-
-      {{ '' if _hearth_result.rc in [0, 1] or _hearth_needs_upgrade | bool or (_hearth_is_unavailable | bool and _hearth_has_files | bool)
+      {{ '' if _hearth_result.rc in [0, 1] or _hearth_needs_upgrade | bool or (_hearth_result.rc == 5 and _hearth_has_files | bool)
       else ('The cluster has no quorum. Start its nodes with unchanged variables first. ' if _hearth_result.rc == 5 else '') ~ _hearth_result.stderr }}
   vars:
     _hearth_result: "{{ hostvars[_hearth_leader]._hearth_dry_run }}"
     _hearth_has_files: "{{ _hearth_running | rejectattr('has_files') | list | length == 0 }}"
-    # Exit code 3 is from a release without `hearth apply`, and 5 from a cluster without quorum.
-    _hearth_is_too_old: >-
-      {{ _hearth_result.rc == 3
-      or (_hearth_result.rc == 2 and _hearth_is_upgraded is not defined and hostvars[_hearth_leader]._hearth_inspected.node.has_old_protocol) }}
-    _hearth_is_unavailable: "{{ _hearth_is_too_old | bool or _hearth_result.rc == 5 }}"
     _hearth_needs_upgrade: >-
       {{ _hearth_is_upgraded is not defined and _hearth_upgrades | length > 0 and _hearth_stopped | length == 0 and not _hearth_has_files | bool
-      and (_hearth_is_too_old | bool or _hearth_running | rejectattr('installed_accepts') | list | length > 0) }}
+      and _hearth_running | rejectattr('installed_accepts') | list | length > 0 }}
 
 - name: Check that the cluster accepts the change
   ansible.builtin.assert:
