@@ -111,7 +111,7 @@ fn the_peer_is_found_in_the_variables_of_both_drbd_versions() {
 fn a_node_with_outdated_data_does_not_continue() {
     assert_eq!(fence_peer("DRBD_PEER=h2", &["h1"]), (1, "h1".into()));
     assert_eq!(fence_peer(&format!("{DRBD_9_ENV} DRBD_PEER_NODE_ID=1 UP_TO_DATE_NODES=0x10"), &[]), (1, String::new()));
-    // The handler of an older release takes no lock, so the peer may mark this node at the same time.
+    // This node may be marked while its handler waits for the peer's mark to be committed.
     let mark_local_node = |attributes: &mut Vec<Value>| {
         if attributes.iter().any(|entry| entry["name"] == OUTDATED_MARK) {
             attributes.push(outdated_attribute("h1"));

@@ -91,7 +91,7 @@ pub enum Reply {
 /// An event in the form in which operators see it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TimelineEvent {
-    /// The incarnation of the daemon in which the event occurred. The runtime fills it in; `None` from an older daemon.
+    /// The incarnation of the daemon in which the event occurred. The runtime fills it in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "run")]
     pub incarnation: Option<String>,
@@ -111,7 +111,7 @@ pub struct TimelineEvent {
     pub subject: String,
     /// A one-sentence description.
     pub text: String,
-    /// The node and the reason of a `group-assigned` event; `None` from an older daemon.
+    /// The node and the reason of a `group-assigned` event. Stored events may lack them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assignment: Option<Box<EventAssignment>>,
 }
@@ -153,7 +153,7 @@ pub struct PlacementCandidate {
     pub chosen: bool,
     /// The reason why the node was chosen or rejected.
     pub reason: String,
-    /// The node's score in resources.crm; `None` for haresources, and from an older daemon.
+    /// The node's score in resources.crm; `None` for haresources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub score: Option<NodeScore>,
 }

@@ -13,7 +13,7 @@ pub(crate) struct Failover {
     pub(crate) group: String,
     /// The wall time at which the failover began, in milliseconds since 1970.
     pub(crate) wall_ms: u64,
-    /// The destination node; `None` if the event came from an older daemon, in which case `reason` names the node.
+    /// The destination node; `None` if a stored event lacks it, in which case `reason` names the node.
     pub(crate) node: Option<String>,
     /// The reason why the group was assigned to that node.
     pub(crate) reason: String,

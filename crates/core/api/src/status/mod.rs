@@ -37,7 +37,7 @@ pub struct Status {
     pub cluster: String,
     /// The version of the reporting daemon.
     pub version: String,
-    /// The commit that the daemon was built from; `None` if unknown, or from an older daemon.
+    /// The commit that the daemon was built from; `None` if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
     /// The DC, if one is known.
@@ -95,7 +95,7 @@ pub struct Status {
     /// The ids of the groups that are down because of a fault.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub interrupted_by_fault: Vec<String>,
-    /// Totals since the daemon started; `None` from an older daemon.
+    /// Totals since the daemon started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub counters: Option<Counters>,
     /// The virtual servers that the reporting node owns. The client that shows the status queries the directors to fill
@@ -326,13 +326,13 @@ pub struct GroupView {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "asked")]
     pub requested_nodes: Vec<String>,
-    /// The group's state compared with its intended state; `None` from an older daemon.
+    /// The group's state compared with its intended state; `None` only while the status is being built.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<GroupHealth>,
     /// The alias that `name::` gives the group in haresources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Up to three nodes that could take the group over now; `None` for a clone instance, and from an older daemon.
+    /// Up to three nodes that could take the group over now; `None` for a clone instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standbys: Option<Vec<String>>,
     /// The forecast for each node whose loss would move or stop the group, its own node first. At most eight are listed.

@@ -372,7 +372,7 @@ fn is_managed_by_systemd() -> bool {
     result.is_ok_and(|status| status.success())
 }
 
-/// Returns the first virtual IP of a group. If a script manages it, or the daemon is older, only the resource id shows the
+/// Returns the first virtual IP of a group. If a script manages it, only the resource id shows the
 /// address, as in `IPaddr::10.0.0.50/24/eth0`.
 fn virtual_ip_of(status: &Status, group: &GroupView) -> Result<IpAddr, CliError> {
     let from_id = |id: &String| id.rsplit("::").next()?.split('/').next()?.parse().ok();

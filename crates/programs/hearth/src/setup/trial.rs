@@ -63,8 +63,7 @@ fn evaluate_outputs(outputs: &[(&str, String)], address: &str) -> Result<Vec<Str
     Ok(missing.iter().map(note).collect())
 }
 
-/// Returns a script that checks the files in a temporary directory and removes it again. A version of `hearth` without
-/// `--json` yields no diagnostics.
+/// Returns a script that checks the files in a temporary directory and removes it again.
 fn trial_script(files: &GeneratedFiles, address: Option<&str>) -> String {
     let ping = address
         .map(|address| format!("! ping -c 1 -W 1 {address} >/dev/null 2>&1 || echo '{ADDRESS_IN_USE_MARKER}'\n"));
@@ -116,7 +115,7 @@ mod tests {
         assert_eq!(
             evaluate("usage: hearth check".into(), no_diagnostics()),
             Ok(Vec::new()),
-            "an older hearth reports no diagnostics"
+            "output that is not JSON has no diagnostics"
         );
     }
 }

@@ -10,8 +10,8 @@ use std::io;
 use std::sync::{MutexGuard, PoisonError};
 
 impl AddressAgent {
-    /// Treats the short-lived addresses that have no protocol number as those of the previous daemon. Linux before 5.18 and
-    /// the first release of hearthd store no such number. Call this only if a daemon has run since the node booted.
+    /// Treats the short-lived addresses that have no protocol number as those of the previous daemon. Linux before 5.18
+    /// stores no such number. Call this only if a daemon has run since the node booted.
     ///
     /// # Errors
     /// The addresses cannot be listed.

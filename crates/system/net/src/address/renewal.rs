@@ -169,7 +169,7 @@ impl AddressAgent {
 
         let has_route = address.flags & libc::IFA_F_NOPREFIXROUTE == 0;
         let held = HeldAddress {
-            // An earlier release added addresses on a virtual MAC with the kernel's route.
+            // An adopted address on a virtual MAC may have the kernel's route.
             is_misplaced: has_route && self.virtual_mac_parent(link, snapshot).is_some(),
             valid_until: address.valid_for.map(|remaining| Instant::now() + remaining),
             ..self.new_held_address(spec, link, address.prefix, snapshot)?

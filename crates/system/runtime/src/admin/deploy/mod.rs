@@ -295,7 +295,8 @@ impl DeployService {
     }
 }
 
-/// Puts the ha.cf of `node` into a fetched version, because a node of an older release does not read the variants.
+/// Puts the files of `node` into a fetched version. A node that has missed the version adapts only its ha.cf, and would
+/// otherwise install the haresources and resources.crm of this node.
 fn result_for_node(result: FileResult, node: &NodeName) -> FileResult {
     let FileResult::Fetched { files, newer } = result else { return result };
     FileResult::Fetched {

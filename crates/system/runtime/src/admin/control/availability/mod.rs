@@ -125,7 +125,7 @@ impl ControlClients {
                 };
 
                 for request in reports.into_iter().chain(self.file_report(&status)) {
-                    // The reply is ignored, because an older daemon may refuse this request.
+                    // No client waits for the reply.
                     to_loop.send_input(Input::Request { token: 0, request, by: "hearthd".into() });
                 }
                 if let Some(text) = text {
