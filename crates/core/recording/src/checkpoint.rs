@@ -1,7 +1,6 @@
 //! Serializes and restores a running controller. A recording whose start has been rotated away begins with such a
 //! checkpoint.
 
-use crate::legacy::upgrade_checkpoint;
 use hearth_controller::Controller;
 
 /// The reason why a checkpoint cannot be taken now. The controller is unaffected, and a later attempt may succeed.
@@ -20,10 +19,7 @@ pub enum ResumeError {
     /// Decoding could overflow the stack.
     #[error("it is nested too deeply")]
     TooDeep,
-    /// The bytes are not a CBOR map.
-    #[error(transparent)]
-    Malformed(#[from] minicbor::decode::Error),
-    /// The fields do not describe a controller of this version.
+    /// The bytes do not describe a controller of this version.
     #[error(transparent)]
     Incompatible(#[from] minicbor_serde::error::DecodeError),
 }
@@ -48,8 +44,7 @@ pub fn resume(bytes: &[u8]) -> Result<Controller, ResumeError> {
     if !hearth_wire::is_within_nesting_limit(bytes) {
         return Err(ResumeError::TooDeep);
     }
-    let bytes = upgrade_checkpoint(bytes)?;
-    Ok(minicbor_serde::from_slice(&bytes)?)
+    Ok(minicbor_serde::from_slice(bytes)?)
 }
 
 /// Returns the complete state of a controller, except its keys, as JSON for comparing two points in time.

@@ -20,7 +20,6 @@ mod bytes;
 mod checkpoint;
 mod checksum;
 mod delta;
-mod legacy;
 mod read;
 mod replay;
 mod write;

@@ -140,16 +140,6 @@ fn a_stored_list_of_started_resources_keeps_the_order_of_a_replacement() {
     assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop web", "stop db", "stop /old"]);
 }
 
-/// The sample is the executor's part of a recording's checkpoint, taken while `web` is stopping.
-#[test]
-fn a_stored_checkpoint_keeps_the_order_of_a_replacement() {
-    let mut fixture = ExecutorFixture::with_running_groups(&["/old db web"]);
-    fixture.configure_groups(&["/new db web"]);
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/executor-replacement.cbor");
-    fixture.executor = minicbor_serde::from_slice(&std::fs::read(path).unwrap()).unwrap();
-    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop web", "stop db", "stop /old"]);
-}
-
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
 

@@ -1,7 +1,6 @@
 //! The integration tests of `hearth-recording`: round trips, replays, and the detection of damage and divergence.
 
 mod inputs;
-mod legacy;
 mod pair;
 mod round_trip;
 mod untrusted;

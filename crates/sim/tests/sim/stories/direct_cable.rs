@@ -184,18 +184,6 @@ fn an_isolated_node_needs_a_confirmation_for_every_other_node() {
     cluster.assert_no_violations();
 }
 
-/// The sample is the checkpoint of a node without links, whose ha.cf has a fence device only for its peer. An operator has
-/// confirmed that the peer is off, and a start is hanging.
-#[test]
-fn a_stored_checkpoint_keeps_the_confirmation_of_an_isolated_node() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/isolated-node.cbor");
-    let controller = hearth_recording::resume(&std::fs::read(path).unwrap()).unwrap();
-    let state = hearth_recording::state_as_json(&controller).unwrap().to_string();
-    for field in [r#""is_isolation_overruled":true"#, r#""covers_only_peer":true"#, r#""delayed_at":"#] {
-        assert!(state.contains(field), "{field} is missing");
-    }
-}
-
 /// Harm: a node that was unplugged records an outage of a group that its peer has served throughout.
 #[test]
 fn an_unplugged_node_knows_that_its_view_of_the_peer_is_outdated() {

@@ -124,22 +124,3 @@ fn an_input_that_may_change_state_is_cheap_only_with_few_groups_and_resources() 
         assert!(!controller.is_cheap_input(now, &Input::Listening(false)));
     }
 }
-
-/// The sample is the checkpoint of a node that has lost its quorum while a peer was shutting down.
-#[test]
-fn a_stored_checkpoint_keeps_an_outage_of_the_quorum_and_the_leaving_nodes() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/leaving-without-quorum.cbor");
-    let controller = hearth_recording::resume(&std::fs::read(path).unwrap()).unwrap();
-    let state = hearth_recording::state_as_json(&controller).unwrap().to_string();
-    for field in [r#""undecided_since":"#, r#""recovered_at":"#, r#""intentions":{"leaving":["c"]"#] {
-        assert!(state.contains(field), "{field} is missing");
-    }
-}
-
-#[test]
-fn a_stored_checkpoint_keeps_the_limit_of_a_clone() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/limited-clone.cbor");
-    let controller = hearth_recording::resume(&std::fs::read(path).unwrap()).unwrap();
-    let state = hearth_recording::state_as_json(&controller).unwrap().to_string();
-    assert!(state.contains(r#""max_instances":1"#));
-}
