@@ -239,20 +239,28 @@ fn timeline_includes_earlier_incarnations() {
         serde_json::json!({ "id": id, "wall_ms": wall_ms, "at_ns": id, "cause": null, "severity": "info", "name": "x",
                             "subject": "a", "text": text })
     };
+    let stored_run = |run: &str, start_ms: u64| {
+        let lines = [1, 2].map(|id| {
+            let mut stored = event(id, "an earlier run");
+            (stored["run"], stored["wall_ms"], stored["at_ns"]) =
+                (run.into(), (start_ms + id).into(), (10 * id).into());
+            format!("{stored}\n")
+        });
+        lines.concat()
+    };
     let reply = |events| serde_json::json!({ "reply": "timeline", "dropped": 0, "events": events }).to_string();
 
     let run_timeline = |args: &[&str], script: MockBehavior| {
         let daemon = MockDaemon::start(script);
-        let dir = daemon.socket().with_file_name("recording");
+        let dir = daemon.socket().with_file_name("events");
         std::fs::create_dir(&dir).unwrap();
         // The second incarnation was killed in the middle of a write.
-        let second = record_node(Incarnation(7), first_start_ms + HOUR_MS);
-        std::fs::write(dir.join("00000001.rec"), record_node(Incarnation(2), first_start_ms)).unwrap();
-        std::fs::write(dir.join("00000002.rec"), &second[..second.len() - 3]).unwrap();
+        let stored = stored_run("2", first_start_ms) + &stored_run("7", first_start_ms + HOUR_MS) + r#"{"id":3,"#;
+        std::fs::write(dir.join("current.jsonl"), stored).unwrap();
 
         let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
         command.env_clear().env("TZ", "UTC0").env("HEARTH_SOCKET", daemon.socket()).arg("timeline").args(args);
-        let output = command.env("HEARTH_RECORDING", &dir).output().unwrap();
+        let output = command.env("HEARTH_RECORDING", dir.with_file_name("recording")).output().unwrap();
         (String::from_utf8_lossy(&output.stdout).into_owned(), output.status.code())
     };
     let live_daemon = || MockBehavior::Replies(vec![reply(vec![event(1, "the present run"), event(2, "goes on")])]);
@@ -277,38 +285,29 @@ fn timeline_includes_earlier_incarnations() {
 }
 
 /// Runs `hearth timeline --json` without a daemon on a state directory, and returns the events and the notes.
-fn run_timeline_offline(state: &Path) -> (Vec<serde_json::Value>, String) {
+fn run_timeline_offline(state: &Path, args: &[&str]) -> (Vec<serde_json::Value>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
     command.env_clear().env("HEARTH_SOCKET", state.join("none")).env("HEARTH_RECORDING", state.join("recording"));
-    let output = command.args(["timeline", "--json"]).output().unwrap();
+    let output = command.args(["timeline", "--json"]).args(args).output().unwrap();
     let events =
         String::from_utf8(output.stdout).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     (events, String::from_utf8(output.stderr).unwrap())
 }
 
-/// Harm: a newer version replays an older recording differently, and the timeline shows a disk warning that never
-/// happened.
+/// Harm: an operator takes the timeline for complete, although a whole run is missing.
 #[test]
-fn timeline_omits_unconfirmed_events_if_a_recording_does_not_match() {
+fn timeline_notes_a_run_that_has_only_a_recording() {
     let state = tempfile::tempdir().unwrap();
     std::fs::create_dir(state.path().join("recording")).unwrap();
-    let timeline_with = |bytes: &[u8]| {
-        std::fs::write(state.path().join("recording/00000001.rec"), bytes).unwrap();
-        run_timeline_offline(state.path())
-    };
+    std::fs::write(state.path().join("recording/00000001.rec"), sample_recording()).unwrap();
 
-    let (complete, _) = timeline_with(&sample_recording());
-    let items = Vec::from_iter(RecordingReader::new(&sample_recording()).unwrap().flatten());
-    let is_write =
-        |item: &Record| matches!(item, Record::Input { input, .. } if matches!(**input, Input::Persisted { .. }));
-    let first_write = items.iter().position(is_write).unwrap();
-
-    let (events, notes) = timeline_with(&without_input(&sample_recording(), first_write as u64));
-    assert!(events.len() < complete.len() && complete.starts_with(&events), "{events:#?}");
-    assert!(notes.contains("cannot be exact"), "{notes}");
+    let (events, notes) = run_timeline_offline(state.path(), &[]);
+    assert!(events.is_empty() && notes.contains("no stored events"), "{notes}{events:#?}");
+    let (_, notes) = run_timeline_offline(state.path(), &["--since", "2026-11-23T00:00"]);
+    assert!(!notes.contains("no stored events"), "{notes}");
 }
 
-/// Harm: a later release cannot read the stored events, or shows an incarnation twice because it also has a recording.
+/// Harm: a later release cannot read the stored events, or reports a run as missing because it also has a recording.
 #[test]
 fn timeline_shows_stored_events_unchanged() {
     let state = tempfile::tempdir().unwrap();
@@ -320,11 +319,11 @@ fn timeline_shows_stored_events_unchanged() {
     let incarnation = Incarnation(stored[0]["run"].as_str().unwrap().parse().unwrap());
     std::fs::write(state.path().join("recording/00000001.rec"), record_node(incarnation, 1)).unwrap();
 
-    let (events, notes) = run_timeline_offline(state.path());
+    let (events, notes) = run_timeline_offline(state.path(), &[]);
     assert!(events == stored && !notes.contains("note:"), "{notes}{events:#?}");
 
     let with_gap: String =
         sample.split_inclusive('\n').enumerate().filter(|(index, _)| *index != 1).map(|(_, line)| line).collect();
     std::fs::write(state.path().join("events/current.jsonl"), with_gap).unwrap();
-    assert!(run_timeline_offline(state.path()).1.contains("could not be stored: 1."));
+    assert!(run_timeline_offline(state.path(), &[]).1.contains("could not be stored: 1."));
 }

@@ -1,8 +1,6 @@
-//! Reads the events of earlier runs (incarnations) of hearthd on this node from the daemon's stored history. If a run
-//! has no stored events, its recording is replayed, and only the events that the recording confirms are used.
+//! Reads the events of earlier runs (incarnations) of hearthd on this node from the daemon's stored history.
 
 use crate::connection::DEFAULT_SOCKET;
-use crate::replay::confirmed;
 use hearth_api::TimelineEvent;
 use hearth_display::timeline::DetailFilter;
 use hearth_recording::{Record, RecordingReader};
@@ -48,23 +46,11 @@ pub(crate) fn recording_dir(socket: &Path) -> Option<PathBuf> {
     std::env::var_os("HEARTH_RECORDING").map(PathBuf::from).or_else(default_dir)
 }
 
-/// The source of the events of one run of the daemon.
-enum IncarnationSource {
-    Stored(Vec<TimelineEvent>),
-    /// A run of the daemon that has no stored events, only a recording.
-    Recorded {
-        id: String,
-        version: String,
-        /// The files of the recording, oldest first.
-        files: Vec<PathBuf>,
-    },
-}
-
 /// Returns the events before `first`, which is the oldest event that the running daemon has reported. Returns all
 /// events if `first` is `None`. `directory` holds the recordings, and must be a child of the state directory.
 pub(crate) fn read_events(directory: &Path, first: Option<&TimelineEvent>, query: &EventQuery) -> PastEvents {
     let state_dir = directory.parent().unwrap_or(directory);
-    let mut incarnations = match read_incarnations(state_dir, directory) {
+    let mut incarnations = match hearth_runtime::history::read(state_dir) {
         Ok(incarnations) => incarnations,
         Err(error) => {
             let note = match error.kind() {
@@ -75,13 +61,11 @@ pub(crate) fn read_events(directory: &Path, first: Option<&TimelineEvent>, query
         }
     };
 
-    let (mut batches, mut count, mut lost, mut versions) = (Vec::new(), 0_usize, 0, BTreeSet::new());
-    while let Some(incarnation) = incarnations.pop().filter(|_| query.last.is_none_or(|last| count < last)) {
-        let (mut events, version) = match incarnation {
-            IncarnationSource::Stored(events) => (events, None),
-            IncarnationSource::Recorded { files, version, .. } => (confirmed::confirmed_events(&files), Some(version)),
-        };
+    let stored_runs = incarnations.iter().map(|events| &events[0]).chain(first);
+    let stored_runs: BTreeSet<String> = stored_runs.filter_map(|event| event.incarnation.clone()).collect();
 
+    let (mut batches, mut count, mut lost) = (Vec::new(), 0_usize, 0);
+    while let Some(mut events) = incarnations.pop().filter(|_| query.last.is_none_or(|last| count < last)) {
         let is_current = |first: &&TimelineEvent| events.iter().any(|event| event.incarnation == first.incarnation);
         if let Some(first) = first.filter(is_current) {
             events.retain(|event| event.id < first.id);
@@ -92,10 +76,7 @@ pub(crate) fn read_events(directory: &Path, first: Option<&TimelineEvent>, query
 
         let reaches_cutoff = events.first().is_some_and(|event| event.wall_ms < query.since_ms);
         events.retain(|event| event.wall_ms >= query.since_ms);
-        match version {
-            Some(version) => drop(versions.insert(version)),
-            None => lost += events.windows(2).map(|pair| pair[1].id - pair[0].id - 1).sum::<u64>(),
-        }
+        lost += events.windows(2).map(|pair| pair[1].id - pair[0].id - 1).sum::<u64>();
 
         events.retain(|event| query.selects_subject(event));
         if query.hides_detail {
@@ -112,57 +93,26 @@ pub(crate) fn read_events(directory: &Path, first: Option<&TimelineEvent>, query
     }
 
     let excess = query.last.map_or(0, |last| count.saturating_sub(last));
-    let events = batches.into_iter().rev().flatten().skip(excess).collect();
-    PastEvents { events, notes: missing_event_notes(versions, lost) }
-}
+    let events: Vec<TimelineEvent> = batches.into_iter().rev().flatten().skip(excess).collect();
 
-fn missing_event_notes(versions: BTreeSet<String>, lost: u64) -> Vec<String> {
-    let recorded = (!versions.is_empty()).then(|| {
-        let versions = Vec::from_iter(versions).join(" and ");
-        format!(
-            "some earlier runs, of hearth {versions}, have no stored events, so their history cannot be exact: only events that \
-             their recordings confirm are shown. The log has the others"
-        )
-    });
+    // Older runs do not matter if the operator has received as many events as requested.
+    let oldest = events.first().filter(|_| query.last == Some(events.len()));
+    let since_ms = oldest.map_or(query.since_ms, |event| event.wall_ms);
+    let recorded = has_other_recorded_run(directory, &stored_runs, since_ms)
+        .then(|| "some earlier runs of hearthd have a recording, but no stored events. See the log".to_owned());
     let lost = (lost > 0).then(|| format!("events that could not be stored: {lost}. The log may have them"));
-    recorded.into_iter().chain(lost).collect()
+    PastEvents { events, notes: recorded.into_iter().chain(lost).collect() }
 }
 
-/// Returns all incarnations that have stored events or a recording, oldest first.
-fn read_incarnations(state_dir: &Path, directory: &Path) -> std::io::Result<Vec<IncarnationSource>> {
-    let stored = hearth_runtime::history::read(state_dir)?;
-    let stored_ids: BTreeSet<String> = stored.iter().filter_map(|events| events[0].incarnation.clone()).collect();
-    let mut stored = stored.into_iter().peekable();
-    let files = recording_files(directory)
-        .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(Vec::new()) } else { Err(error) })?;
-
-    let mut incarnations = Vec::new();
-    for file in files {
-        let Ok(bytes) = hearth_runtime::vault::read_recording(&file) else { continue };
-        // A file that has only just been created has no header yet.
-        let Ok(Some(Ok(Record::Head(head)))) = RecordingReader::new(&bytes).map(|mut reader| reader.next()) else {
-            continue;
-        };
-        let incarnation_id = head.incarnation.to_string();
-        match incarnations.last_mut() {
-            _ if stored_ids.contains(&incarnation_id) => {}
-            Some(IncarnationSource::Recorded { id, files, .. }) if *id == incarnation_id => files.push(file),
-            _ => {
-                // After a downgrade, an incarnation without stored events follows incarnations that have them.
-                while let Some(events) = stored.next_if(|events| events[0].wall_ms < head.wall_ms) {
-                    incarnations.push(IncarnationSource::Stored(events));
-                }
-                incarnations.push(IncarnationSource::Recorded {
-                    id: incarnation_id,
-                    version: head.version,
-                    files: vec![file],
-                });
-            }
-        }
-    }
-
-    incarnations.extend(stored.map(IncarnationSource::Stored));
-    Ok(incarnations)
+/// Returns true if a file of a recording begins at or after `since_ms`, and belongs to none of `runs`.
+fn has_other_recorded_run(directory: &Path, runs: &BTreeSet<String>, since_ms: u64) -> bool {
+    let files = recording_files(directory).unwrap_or_default();
+    let mut heads = files.iter().filter_map(|file| {
+        let bytes = hearth_runtime::vault::read_recording(file).ok()?;
+        let Record::Head(head) = RecordingReader::new(&bytes).ok()?.next()?.ok()? else { return None };
+        Some(head)
+    });
+    heads.any(|head| head.wall_ms >= since_ms && !runs.contains(&head.incarnation.to_string()))
 }
 
 /// Returns the recording files in a directory, oldest first.

@@ -1,6 +1,5 @@
 //! `hearth replay`: runs a recording offline through the same controller that the daemon uses.
 
-pub(crate) mod confirmed;
 mod describe;
 mod diff;
 mod load;
