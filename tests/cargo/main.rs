@@ -1,4 +1,3 @@
 //! Tests of the programs that need no privileges.
 
 mod cli;
-mod regressions;

@@ -5,7 +5,7 @@ use hearth_controller::{Input, Output, Start};
 use hearth_recording::{Checksum, InitialState, RecordingHead, RecordingWriter};
 use hearth_types::Timestamp;
 
-/// The recording of one daemon incarnation, in the format of `hearth replay` and tests/cargo/regressions.
+/// The recording of one daemon incarnation, in the format of `hearth replay`.
 #[derive(Debug)]
 pub struct Recording {
     /// The node's name and the number of the incarnation, such as `a-1`.

@@ -64,7 +64,7 @@ fn pair_config() -> Config {
 }
 
 /// Returns the recording of a node that starts and receives no heartbeat for six seconds.
-fn sample_recording() -> Vec<u8> {
+pub(super) fn sample_recording() -> Vec<u8> {
     record_node(Incarnation(2), 1_795_230_000_000)
 }
 

@@ -1,6 +1,7 @@
 //! Tests of what the archive of `hearth report` contains and omits, and that `hearth replay` can open it.
 
 use super::daemon::{MockBehavior, MockDaemon, load_reply, replies};
+use super::replay::sample_recording;
 use hearth_controller::Input;
 use hearth_recording::{Record, RecordingReader, RecordingWriter};
 use std::path::{Path, PathBuf};
@@ -34,8 +35,9 @@ fn report_contains_the_recording_and_no_secrets() {
     let directory = write_config(dir.path());
     let recordings = dir.path().join("recording");
     std::fs::create_dir(&recordings).expect("a directory");
-    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cargo/regressions/takeover-after-power-loss.rec");
-    std::fs::copy(sample, recordings.join("00000001.rec")).expect("a recording");
+    let sample = recordings.join("00000001.rec");
+    std::fs::write(&sample, sample_recording()).expect("a recording");
+    let sample = sample.to_str().expect("UTF-8");
     let archive = dir.path().join("report.tar");
     let (archive, directory) = (archive.to_str().expect("UTF-8"), directory.to_str().expect("UTF-8"));
 
@@ -115,8 +117,7 @@ fn secrets_of_all_files_are_masked_in_logs_and_status() {
 /// one, so searching the raw file would not find the secret.
 #[test]
 fn a_recording_that_contains_a_secret_is_omitted() {
-    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cargo/regressions/takeover-after-power-loss.rec");
-    let sample = std::fs::read(sample).expect("a recording");
+    let sample = sample_recording();
     let Some(Ok(Record::Head(head))) = RecordingReader::new(&sample).expect("a recording").next() else {
         panic!("no head")
     };

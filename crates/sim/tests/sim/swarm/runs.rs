@@ -78,7 +78,7 @@ fn assert_seeds_pass(seeds: Range<u64>, draw: fn(u64, Option<usize>) -> Run) {
     }
 }
 
-/// Saves each daemon's recording for `hearth replay` and tests/cargo/regressions, and returns the directory.
+/// Saves each daemon's recording for `hearth replay`, and returns the directory.
 fn save_recordings(seed: u64, shrunk: &Run) -> String {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let directory = target.join(format!("seed-{seed}"));

@@ -21,7 +21,7 @@ use std::time::Duration;
 /// ADDRESS/LENGTH...`, `name NAME ADDRESS...`, `script NAME CLASS`, `device PATH`, `fence TYPE PARAMETER...`, `program PATH`,
 /// `no-program PATH REASON...`, `file PATH LINE...`, `mode OCTAL`, `nodeinfo NAME`. A `+` joins two words of a file.
 #[derive(Debug, Default)]
-struct FakeEnvironment {
+pub(crate) struct FakeEnvironment {
     host: String,
     interfaces: BTreeMap<String, InterfaceFacts>,
     names: BTreeMap<String, Vec<IpAddr>>,
@@ -35,7 +35,7 @@ struct FakeEnvironment {
 }
 
 impl FakeEnvironment {
-    fn parse(text: &str) -> FakeEnvironment {
+    pub(crate) fn parse(text: &str) -> FakeEnvironment {
         let mut environment = FakeEnvironment { mode: 0o600, ..FakeEnvironment::default() };
         for line in text.lines() {
             let words: Vec<&str> = line.split_whitespace().collect();
