@@ -35,7 +35,7 @@ impl Recorder {
         let local = &start.config.cluster.local;
         let count = self.daemons.iter().filter(|daemon| daemon.node == node).count() + 1;
         let head = RecordingHead {
-            version: start.version.clone(),
+            version: concat!(env!("CARGO_PKG_VERSION"), " (simulator)").to_owned(),
             node: local.clone(),
             incarnation: start.incarnation,
             inputs_before: 0,

@@ -3,8 +3,9 @@
 use super::daemon::{MockBehavior, MockDaemon};
 use hearth_config::{Config, Environment, InterfaceFacts, Sources};
 use hearth_controller::{Carrier, Controller, Input, Start};
-use hearth_recording::{Checksum, InitialState, Record, RecordingHead, RecordingReader, RecordingWriter};
+use hearth_recording::{Checksum, InitialState, MAGIC, Record, RecordingHead, RecordingReader, RecordingWriter};
 use hearth_types::{AgentClass, Incarnation, NodeIdentity, Timestamp};
+use serde_json::json;
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -151,6 +152,26 @@ fn header_only(bytes: &[u8]) -> Vec<u8> {
     RecordingWriter::new(Vec::new(), &head).expect("memory").into_inner()
 }
 
+/// Returns the same records with the first line of an older release.
+fn as_other_release(bytes: &[u8]) -> Vec<u8> {
+    [b"hearth-recording 1\n", &bytes[MAGIC.len()..]].concat()
+}
+
+/// Returns a recording of an older release. It begins with a checkpoint, and has inputs that this release does not know.
+pub(super) fn record_unknown_inputs(checkpoint: &serde_json::Value, inputs: &[serde_json::Value]) -> Vec<u8> {
+    let Some(Ok(Record::Head(mut head))) = RecordingReader::new(&sample_recording()).expect("a file header").next()
+    else {
+        panic!("no head")
+    };
+    head.initial_state = InitialState::checkpoint(minicbor_serde::to_vec(checkpoint).expect("CBOR"));
+    let mut writer = RecordingWriter::new(Vec::new(), &head).expect("memory");
+    for input in inputs {
+        writer.write_encoded(head.at, &minicbor_serde::to_vec(input).expect("CBOR"), [0; 2]);
+    }
+    writer.flush().expect("memory");
+    as_other_release(&writer.into_inner())
+}
+
 fn run_replay(dir: &Path, args: &[&str], stdin: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
     command.env_clear().env("TZ", "UTC0").current_dir(dir).arg("replay").args(args);
@@ -172,7 +193,8 @@ fn replay_matches_the_golden_output_and_exit_codes() {
     write("dropped.rec", &without_input(&complete, 3));
     write("began.rec", &header_only(&complete));
     write("text", b"keepalive 2\n");
-    write("newer.rec", b"hearth-recording 2\nxyz");
+    write("newer.rec", b"hearth-recording 9\nxyz");
+    write("older.rec", include_bytes!("replay.0.1.0.rec"));
     std::fs::create_dir(dir.path().join("none")).unwrap();
     std::fs::create_dir(dir.path().join("ring")).unwrap();
     write("ring/00000001.rec", &complete);
@@ -196,6 +218,12 @@ fn replay_matches_the_golden_output_and_exit_codes() {
         (&["began.rec", "--compare"], ""),
         (&["text"], ""),
         (&["newer.rec"], ""),
+        (&["older.rec", "--until", "08:59:51.600"], ""),
+        (&["older.rec", "--until", "08:59:51.590", "--json"], ""),
+        (&["older.rec", "--until", "2"], ""),
+        (&["older.rec", "--step"], ""),
+        (&["older.rec", "--compare"], ""),
+        (&["older.rec", "--compare", "--json"], ""),
         (&["none"], ""),
         (&["absent.rec"], ""),
         (&["whole.rec", "--step"], script),
@@ -229,6 +257,34 @@ fn replay_matches_the_golden_output_and_exit_codes() {
     assert!(actual == expected, "{actual}\nUPDATE_GOLDEN=1 rewrites {}", golden.display());
 }
 
+/// Harm: an operator pastes a listing into a ticket, with the password of a database.
+#[test]
+fn the_listing_of_another_release_masks_passwords() {
+    let hook = |password: &str| json!({ "program": "/bin/page", "args": ["--password", password] });
+    let inputs = [
+        json!({ "Printed": "denied: hush-of-a-name, hush-of-a-hook, hush-of-a-later-name" }),
+        json!({ "Results": { "web::--password=hush-of-a-later-name": "failed" } }),
+        json!({ "Reloaded": hook("zq") }),
+        json!({ "Payload": b"hush" }),
+    ];
+    let checkpoint = json!(["db::--password=hush-of-a-name", hook("hush-of-a-hook")]);
+    let dir = tempfile::tempdir().unwrap();
+    // The recording follows one of this release that ends in the middle of a write.
+    let own = sample_recording();
+    let bytes = [&own[..own.len() - 3], &record_unknown_inputs(&checkpoint, &inputs)].concat();
+    std::fs::write(dir.path().join("old.rec"), bytes).unwrap();
+
+    for args in [&["old.rec"][..], &["old.rec", "--json"]] {
+        let output = run_replay(dir.path(), args, "");
+        let text = String::from_utf8(output.stdout).unwrap();
+        assert!(output.status.success() && output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(!text.contains("hush") && !text.contains("zq"), "{text}");
+        for kept in ["denied: ***, ***, ***", "web::--password=***", "/bin/page", r#"{"Payload":"(4 omitted)"}"#] {
+            assert!(text.contains(kept), "{kept} is missing: {text}");
+        }
+    }
+}
+
 /// Harm: hearthd crashed and was restarted overnight, and the events that led to the crash are no longer visible.
 #[test]
 fn timeline_includes_earlier_incarnations() {
@@ -236,7 +292,7 @@ fn timeline_includes_earlier_incarnations() {
     let first_start_ms = 1_795_230_000_000;
     let event = |id: u64, text: &str| {
         let wall_ms = first_start_ms + 2 * HOUR_MS + id;
-        serde_json::json!({ "id": id, "wall_ms": wall_ms, "at_ns": id, "cause": null, "severity": "info", "name": "x",
+        json!({ "id": id, "wall_ms": wall_ms, "at_ns": id, "cause": null, "severity": "info", "name": "x",
                             "subject": "a", "text": text })
     };
     let stored_run = |run: &str, start_ms: u64| {
@@ -248,7 +304,7 @@ fn timeline_includes_earlier_incarnations() {
         });
         lines.concat()
     };
-    let reply = |events| serde_json::json!({ "reply": "timeline", "dropped": 0, "events": events }).to_string();
+    let reply = |events| json!({ "reply": "timeline", "dropped": 0, "events": events }).to_string();
 
     let run_timeline = |args: &[&str], script: MockBehavior| {
         let daemon = MockDaemon::start(script);
@@ -299,7 +355,7 @@ fn run_timeline_offline(state: &Path, args: &[&str]) -> (Vec<serde_json::Value>,
 fn timeline_notes_a_run_that_has_only_a_recording() {
     let state = tempfile::tempdir().unwrap();
     std::fs::create_dir(state.path().join("recording")).unwrap();
-    std::fs::write(state.path().join("recording/00000001.rec"), sample_recording()).unwrap();
+    std::fs::write(state.path().join("recording/00000001.rec"), as_other_release(&sample_recording())).unwrap();
 
     let (events, notes) = run_timeline_offline(state.path(), &[]);
     assert!(events.is_empty() && notes.contains("no stored events"), "{notes}{events:#?}");

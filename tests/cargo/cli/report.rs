@@ -1,7 +1,7 @@
 //! Tests of what the archive of `hearth report` contains and omits, and that `hearth replay` can open it.
 
 use super::daemon::{MockBehavior, MockDaemon, load_reply, replies};
-use super::replay::sample_recording;
+use super::replay::{record_unknown_inputs, sample_recording};
 use hearth_controller::Input;
 use hearth_recording::{Record, RecordingReader, RecordingWriter};
 use std::path::{Path, PathBuf};
@@ -152,4 +152,23 @@ fn a_recording_that_contains_a_secret_is_omitted() {
         assert_eq!(summary.contains("Omitted recording/00000001.rec"), !is_kept, "{summary}");
         assert!(!archive.contains("unchecked"));
     }
+}
+
+/// Harm: the report of a failed upgrade lacks the runs before it, or reveals a password that only those runs knew.
+#[test]
+fn recordings_of_other_releases_are_included_unless_they_contain_a_secret() {
+    let hook = serde_json::json!({ "program": "/bin/page", "args": ["--password", "hush-of-a-hook"] });
+    let older = include_bytes!("replay.0.1.0.rec").to_vec();
+    let dir = tempfile::tempdir().expect("a directory");
+    std::fs::create_dir(dir.path().join("recording")).expect("a directory");
+    for (number, bytes) in (1..).zip([record_unknown_inputs(&hook, &[]), older, sample_recording()]) {
+        std::fs::write(dir.path().join(format!("recording/0000000{number}.rec")), bytes).expect("a file");
+    }
+
+    let (archive, summary) = run_report(dir.path(), MockBehavior::Absent);
+    assert!(archive.contains("00000002.rec") && archive.contains("00000003.rec"), "{summary}");
+    assert!(
+        summary.contains("Omitted recording/00000001.rec: it contains a key") && !archive.contains("hush"),
+        "{summary}"
+    );
 }

@@ -1,9 +1,6 @@
-//! Reads the records of a recording.
+//! Decodes the records of a recording that this release wrote.
 
-use crate::bytes::{read_bytes, read_varint};
-use crate::delta::DeltaCodec;
-use crate::write::{TAG_END, TAG_GAP, TAG_HEAD, TAG_INPUT, TAG_WALL};
-use crate::{MAGIC, RecordingHead};
+use crate::{RecordingHead, StoredReader, StoredRecord};
 use hearth_controller::Input;
 use hearth_types::Timestamp;
 
@@ -37,9 +34,12 @@ pub enum ReadError {
     /// The first line is not that of a recording.
     #[error("it is not a hearthd recording")]
     NotARecording,
-    /// The recording has another format version.
-    #[error("it is a recording in format {0}; this version of hearth reads format 1")]
+    /// The recording has a format with another framing.
+    #[error("it is a recording in format {0}, which this version of hearth cannot read")]
     Format(String),
+    /// Another release, which has this version, wrote the recording. [`StoredReader`] can still read it.
+    #[error("it was written by hearth {0}, and only that release can replay it")]
+    OtherRelease(String),
     /// The recording ends before its first header is complete.
     #[error("it is truncated before its first input")]
     Empty,
@@ -53,116 +53,22 @@ pub enum ReadError {
 
 /// An iterator over the records of a recording. A clone continues from the same position.
 #[derive(Clone, Debug)]
-pub struct RecordingReader<'a> {
-    data: &'a [u8],
-    remaining: &'a [u8],
-    block: &'a [u8],
-    delta: DeltaCodec,
-    last_at: Timestamp,
-    is_truncated: bool,
-    has_failed: bool,
-}
+pub struct RecordingReader<'a>(StoredReader<'a>);
 
 impl<'a> RecordingReader<'a> {
-    /// Creates a reader, and checks that the recording starts with a head.
+    /// Creates a reader, and checks that the recording starts with a head of this release.
     ///
     /// # Errors
-    /// [`ReadError::NotARecording`], [`ReadError::Format`] or [`ReadError::Empty`], or the error of the first record.
+    /// See [`ReadError`].
     pub fn new(data: &'a [u8]) -> Result<RecordingReader<'a>, ReadError> {
-        let Some(remaining) = data.strip_prefix(MAGIC) else { return Err(header_error(data)) };
-        let reader = RecordingReader {
-            data,
-            remaining,
-            block: &[],
-            delta: DeltaCodec::default(),
-            last_at: Timestamp::ZERO,
-            is_truncated: false,
-            has_failed: false,
-        };
-
-        match reader.clone().next() {
-            Some(Ok(Record::Head(_))) => Ok(reader),
-            Some(Err(error)) => Err(error),
-            Some(Ok(_)) => Err(ReadError::Damaged(MAGIC.len())),
-            None => Err(ReadError::Empty),
-        }
+        let reader = RecordingReader(StoredReader::new(data)?);
+        reader.clone().next().transpose()?;
+        Ok(reader)
     }
 
     /// Returns true if a block was truncated. The result is final once everything has been read.
     pub fn is_truncated(&self) -> bool {
-        self.is_truncated
-    }
-
-    /// Returns the number of bytes that have been read.
-    pub fn offset(&self) -> usize {
-        self.data.len() - self.remaining.len() - self.block.len()
-    }
-
-    /// Moves to the next intact block. Returns false at the end of the data.
-    fn next_block(&mut self) -> Result<bool, ReadError> {
-        loop {
-            // Concatenated files are read as one recording.
-            if let Some(remaining) = self.remaining.strip_prefix(MAGIC) {
-                self.remaining = remaining;
-            }
-            if self.remaining.is_empty() {
-                return Ok(false);
-            }
-
-            let mut cursor = self.remaining;
-            let block = (|| {
-                let length = u32::from_le_bytes(read_bytes(&mut cursor, 4)?.try_into().ok()?);
-                let crc = u32::from_le_bytes(read_bytes(&mut cursor, 4)?.try_into().ok()?);
-                Some((read_bytes(&mut cursor, length as usize)?, crc))
-            })();
-            if let Some((block, crc)) = block
-                && crc32fast::hash(block) == crc
-            {
-                (self.block, self.remaining) = (block, cursor);
-                return Ok(true);
-            }
-
-            // A bad block can be the last write of a killed daemon, but only at the end of the data or before another
-            // file.
-            match self.remaining.windows(MAGIC.len()).position(|window| window == MAGIC) {
-                Some(next) => self.remaining = &self.remaining[next..],
-                None if block.is_none() || cursor.is_empty() => self.remaining = &[],
-                None => return Err(ReadError::Damaged(self.offset())),
-            }
-            self.is_truncated = true;
-        }
-    }
-
-    fn read_record(&mut self) -> Result<Record, ReadError> {
-        let damaged = ReadError::Damaged(self.offset());
-        let cursor = &mut self.block;
-        let kind = read_bytes(cursor, 1).ok_or_else(|| damaged.clone())?[0];
-        let item = match kind {
-            TAG_HEAD => {
-                let length = read_varint(cursor).ok_or_else(|| damaged.clone())?;
-                let bytes = read_bytes(cursor, length as usize).ok_or(damaged)?;
-                let head: RecordingHead = decode_cbor(bytes)?;
-                self.delta = DeltaCodec::default();
-                self.last_at = head.at;
-                Record::Head(Box::new(head))
-            }
-            TAG_INPUT => {
-                let elapsed_ns = read_varint(cursor).ok_or_else(|| damaged.clone())?;
-                let bytes = self.delta.decode(cursor).ok_or_else(|| damaged.clone())?;
-                let checksum = read_bytes(cursor, 2).and_then(|checksum| checksum.try_into().ok()).ok_or(damaged)?;
-                let input = decode_cbor(&bytes)?;
-                self.last_at = Timestamp(self.last_at.0.wrapping_add(elapsed_ns));
-                Record::Input { at: self.last_at, input: Box::new(input), bytes, checksum }
-            }
-            TAG_GAP => Record::Gap(read_varint(cursor).ok_or(damaged)?),
-            TAG_WALL => {
-                let at = read_varint(cursor).ok_or_else(|| damaged.clone())?;
-                Record::WallTime(Timestamp(at), read_varint(cursor).ok_or(damaged)?)
-            }
-            TAG_END => Record::End,
-            other => return Err(ReadError::Unknown(format!("record {other}"))),
-        };
-        Ok(item)
+        self.0.is_truncated()
     }
 }
 
@@ -170,39 +76,30 @@ impl Iterator for RecordingReader<'_> {
     type Item = Result<Record, ReadError>;
 
     fn next(&mut self) -> Option<Result<Record, ReadError>> {
-        if self.has_failed {
-            return None;
-        }
-
-        while self.block.is_empty() {
-            match self.next_block() {
-                Ok(true) => {}
-                Ok(false) => return None,
-                Err(error) => {
-                    self.has_failed = true;
-                    return Some(Err(error));
-                }
-            }
-        }
-
-        let item = self.read_record();
-        self.has_failed = item.is_err();
-        Some(item)
+        Some(self.0.next()?.and_then(decode_record))
     }
 }
 
-fn header_error(data: &[u8]) -> ReadError {
-    let Some(version) = data.strip_prefix(b"hearth-recording ") else {
-        return if !data.is_empty() && MAGIC.starts_with(data) { ReadError::Empty } else { ReadError::NotARecording };
-    };
-    let line = version.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    ReadError::Format(String::from_utf8_lossy(&line[..line.len().min(16)]).into_owned())
+fn decode_record(record: StoredRecord) -> Result<Record, ReadError> {
+    Ok(match record {
+        StoredRecord::Head(head) if head.is_replayable => Record::Head(decode_cbor(&head.bytes)?),
+        StoredRecord::Head(head) => return Err(ReadError::OtherRelease(head.version)),
+        StoredRecord::Input { at, bytes, checksum } => {
+            Record::Input { at, input: decode_cbor(&bytes)?, bytes, checksum }
+        }
+        StoredRecord::Gap(inputs) => Record::Gap(inputs),
+        StoredRecord::WallTime(at, wall_ms) => Record::WallTime(at, wall_ms),
+        StoredRecord::End => Record::End,
+    })
 }
 
-/// Decodes CBOR, and refuses input that is nested deeply enough to overflow the stack.
-fn decode_cbor<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, ReadError> {
-    if !hearth_wire::is_within_nesting_limit(bytes) {
-        return Err(ReadError::Unknown("it is nested too deeply".to_owned()));
-    }
+pub(crate) fn decode_cbor<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, ReadError> {
+    check_nesting(bytes)?;
     minicbor_serde::from_slice(bytes).map_err(|error| ReadError::Unknown(error.to_string()))
+}
+
+/// Refuses CBOR that is nested deeply enough to overflow the stack.
+pub(crate) fn check_nesting(bytes: &[u8]) -> Result<(), ReadError> {
+    let is_allowed = hearth_wire::is_within_nesting_limit(bytes);
+    is_allowed.ok_or_else(|| ReadError::Unknown("it is nested too deeply".to_owned()))
 }

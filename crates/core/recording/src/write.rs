@@ -17,7 +17,8 @@ pub(crate) const TAG_WALL: u8 = 3;
 pub(crate) const TAG_END: u8 = 4;
 
 /// The header record that starts each file (or part) of a recording. Consecutive files of one incarnation form a single
-/// recording when they are concatenated.
+/// recording when they are concatenated. Other releases read the members of [`crate::StoredHead`], and search the checkpoint
+/// in `begin` for secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RecordingHead {
     /// The version of hearthd that wrote the recording.

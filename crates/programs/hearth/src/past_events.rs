@@ -3,7 +3,8 @@
 use crate::connection::DEFAULT_SOCKET;
 use hearth_api::TimelineEvent;
 use hearth_display::timeline::DetailFilter;
-use hearth_recording::{Record, RecordingReader};
+use hearth_recording::StoredHead;
+use hearth_runtime::vault::read_recording;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -107,11 +108,7 @@ pub(crate) fn read_events(directory: &Path, first: Option<&TimelineEvent>, query
 /// Returns true if a file of a recording begins at or after `since_ms`, and belongs to none of `runs`.
 fn has_other_recorded_run(directory: &Path, runs: &BTreeSet<String>, since_ms: u64) -> bool {
     let files = recording_files(directory).unwrap_or_default();
-    let mut heads = files.iter().filter_map(|file| {
-        let bytes = hearth_runtime::vault::read_recording(file).ok()?;
-        let Record::Head(head) = RecordingReader::new(&bytes).ok()?.next()?.ok()? else { return None };
-        Some(head)
-    });
+    let mut heads = files.iter().filter_map(|file| StoredHead::read(&read_recording(file).ok()?));
     heads.any(|head| head.wall_ms >= since_ms && !runs.contains(&head.incarnation.to_string()))
 }
 

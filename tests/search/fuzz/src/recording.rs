@@ -1,7 +1,7 @@
 //! Any recording must be either read to its end or rejected. Each input is tried as it is, and with corrected checksums.
 
 use crate::samples;
-use hearth_recording::{MAGIC, RecordingReader};
+use hearth_recording::{MAGIC, RecordingReader, StoredHead, StoredReader, StoredRecord, cbor_to_json};
 
 /// The length of a block's header: the length of the content, and its checksum.
 const BLOCK_HEADER_LENGTH: usize = 8;
@@ -34,9 +34,15 @@ fn with_valid_checksums(bytes: &[u8]) -> Vec<u8> {
 
 pub(crate) fn run(bytes: &[u8]) {
     for recording in [bytes, &with_valid_checksums(bytes)] {
-        let Ok(mut reader) = RecordingReader::new(recording) else { continue };
-        assert!(reader.by_ref().take(recording.len() + 1).count() <= recording.len(), "more records than bytes");
+        let Ok(mut reader) = StoredReader::new(recording) else { continue };
+        for (index, record) in reader.by_ref().flatten().enumerate() {
+            assert!(index < recording.len(), "more records than bytes");
+            if let StoredRecord::Head(StoredHead { bytes, .. }) | StoredRecord::Input { bytes, .. } = record {
+                let _ = cbor_to_json(&bytes);
+            }
+        }
         assert!(reader.offset() <= recording.len());
+        RecordingReader::new(recording).into_iter().flatten().for_each(drop);
     }
 }
 

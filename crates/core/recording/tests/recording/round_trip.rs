@@ -244,7 +244,7 @@ fn other_files_are_refused() {
     assert_eq!(error_of(b"\x7fELF"), Some(ReadError::NotARecording.into()));
     assert_eq!(error_of(b""), Some(ReadError::NotARecording.into()));
     assert_eq!(error_of(b"hearth-rec"), Some(ReadError::Empty.into()));
-    assert_eq!(error_of(b"hearth-recording 2\nxyz"), Some(ReadError::Format("2".into()).into()));
+    assert_eq!(error_of(b"hearth-recording 9\nxyz"), Some(ReadError::Format("9".into()).into()));
 
     let head = RecordingHead {
         version: "9.9".into(),

@@ -1,9 +1,10 @@
 //! Reads a recording from a single file, or from the files of the newest incarnation in a directory.
 
 use crate::error::{CliError, Exit};
-use hearth_recording::{ReadError, Record, RecordingReader, ReplayError};
+use crate::past_events::recording_files;
+use hearth_recording::{ReadError, ReplayError, StoredHead};
 use hearth_runtime::vault::read_recording;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The maximum size of a recording in bytes, which is also the limit of the `record` directive.
 const MAX_RECORDING_BYTES: u64 = 2 << 30;
@@ -23,22 +24,12 @@ pub(crate) fn load_recording(path: &Path) -> Result<Vec<u8>, CliError> {
         return read_recording(path).map_err(unreadable);
     }
 
-    let mut files: Vec<PathBuf> = Vec::new();
-    for entry in std::fs::read_dir(path).map_err(unreadable)? {
-        let file = entry.map_err(unreadable)?.path();
-        if file.extension().is_some_and(|extension| extension == "rec") {
-            files.push(file);
-        }
-    }
-    files.sort();
-
+    let mut files = recording_files(path).map_err(unreadable)?;
     let (mut incarnation, mut parts) = (None, Vec::new());
     while let Some(file) = files.pop() {
         let bytes = read_recording(&file).map_err(unreadable)?;
         // Skip a file that has no complete header yet, and stop at the first file of another daemon incarnation.
-        let Ok(Some(Ok(Record::Head(head)))) = RecordingReader::new(&bytes).map(|mut reader| reader.next()) else {
-            continue;
-        };
+        let Some(head) = StoredHead::read(&bytes) else { continue };
         if *incarnation.get_or_insert(head.incarnation) != head.incarnation {
             break;
         }
@@ -58,9 +49,8 @@ pub(crate) fn replay_error(path: &Path, error: ReplayError) -> CliError {
     let help = match &error {
         ReplayError::Read(ReadError::NotARecording) => "name /var/lib/hearth/recording, or a file in it",
         ReplayError::Read(ReadError::Empty | ReadError::Damaged(_)) => "other files of the same run may be intact",
-        ReplayError::Read(ReadError::Format(_) | ReadError::Unknown(_)) | ReplayError::Begin { .. } => {
-            "replay it with the version of hearth that recorded it"
-        }
+        ReplayError::Read(ReadError::Format(_) | ReadError::OtherRelease(_) | ReadError::Unknown(_))
+        | ReplayError::Begin { .. } => "replay it with the version of hearth that recorded it",
     };
     CliError::new(Exit::Error, format!("{}: {error}", path.display())).help(help)
 }

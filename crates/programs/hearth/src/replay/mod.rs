@@ -1,7 +1,9 @@
-//! `hearth replay`: runs a recording offline through the same controller that the daemon uses.
+//! `hearth replay`: runs a recording offline through the same controller that the daemon uses. A recording of another
+//! release is only listed.
 
 mod describe;
 mod diff;
+mod list;
 mod load;
 mod outputs;
 mod step;
@@ -14,7 +16,7 @@ use clap::Args;
 use hearth_api::TimelineEvent;
 use hearth_display::timeline::TimelineRenderer;
 use hearth_display::{OutputStyle, Page, Tone, clock};
-use hearth_recording::{Replay, ReplayStep};
+use hearth_recording::{Replay, ReplayStep, StoredReader};
 use jiff::civil::{DateTime, Time};
 use outputs::{collect_secrets, next_step, step_events, to_timeline_event};
 use serde_json::json;
@@ -24,7 +26,8 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
 pub(crate) struct ReplayOptions {
-    /// A recording, or a directory of recordings, of which the newest run is replayed
+    /// A recording, or a directory of recordings, of which the newest run is replayed. A recording of another release
+    /// cannot be replayed, so its stored records are listed instead
     pub(crate) file: PathBuf,
     /// Stop at a time (`14:05:03.250`, `2026-11-21T14:05:03`) or after the event with this number
     #[arg(long, value_name = "TIME|EVENT")]
@@ -32,7 +35,8 @@ pub(crate) struct ReplayOptions {
     /// Step through the recording interactively; commands are read from stdin, and `help` lists them
     #[arg(long, conflicts_with_all = ["compare", "json"])]
     pub(crate) step: bool,
-    /// Check that this version makes the same decisions as the recorded one; exit with 1 if not
+    /// Check that this version makes the same decisions as the recorded node; exit with 1 if not, or if another
+    /// release wrote the recording
     #[arg(long)]
     pub(crate) compare: bool,
     /// Print one JSON object per line, as `timeline` does; with --compare, print the result as one object
@@ -47,16 +51,14 @@ pub(crate) fn run(options: &ReplayOptions, style: &OutputStyle) -> Result<Exit, 
         None => load::load_recording(&options.file)?,
     };
     let to_cli_error = |error| load::replay_error(&options.file, error);
+    let reader = StoredReader::new(&bytes).map_err(|error| to_cli_error(error.into()))?;
+    if let Some(head) = reader.clone().heads().find(|head| !head.is_replayable) {
+        return list::run(reader, &head, options, style);
+    }
+
     let replay = Replay::new(&bytes).map_err(to_cli_error)?;
     collect_secrets(replay.controller());
-
-    let until = match &options.until {
-        None => StopPoint::End,
-        Some(text) => StopPoint::parse(text, &replay, style).map_err(|error| {
-            CliError::from_error(Exit::Usage, error)
-                .help("write 14:05:03.250, 2026-11-21T14:05:03 or the number of an event")
-        })?,
-    };
+    let until = StopPoint::from_options(options, replay.wall_ms(replay.now()), style)?;
     if options.step {
         return step::run(replay, until, style, &to_cli_error);
     }
@@ -92,8 +94,6 @@ pub(crate) fn run(options: &ReplayOptions, style: &OutputStyle) -> Result<Exit, 
         .help("other files of the same run may contain inputs; name their directory"));
     }
     write_stdout(&printer.render_summary(options)?)?;
-    // A different version of Hearth may make different decisions than the recorded one. A mismatch is therefore an
-    // error only with `--compare`.
     Ok(if options.compare && printer.first_mismatch.is_some() { Exit::Negative } else { Exit::Success })
 }
 
@@ -107,15 +107,24 @@ enum StopPoint {
 }
 
 impl StopPoint {
-    /// Parses an event number, a date and time, or a time of day. A time of day means its next occurrence in the
-    /// recording.
-    fn parse(text: &str, replay: &Replay<'_>, style: &OutputStyle) -> anyhow::Result<StopPoint> {
+    /// Returns the point that `--until` names, in a recording that begins at the wall time `start_ms`.
+    fn from_options(options: &ReplayOptions, start_ms: u64, style: &OutputStyle) -> Result<StopPoint, CliError> {
+        let Some(text) = &options.until else { return Ok(StopPoint::End) };
+        StopPoint::parse(text, start_ms, style).map_err(|error| {
+            CliError::from_error(Exit::Usage, error)
+                .help("write 14:05:03.250, 2026-11-21T14:05:03 or the number of an event")
+        })
+    }
+
+    /// Parses an event number, a date and time, or a time of day. A time of day means its next occurrence after the
+    /// wall time `now_ms`.
+    fn parse(text: &str, now_ms: u64, style: &OutputStyle) -> anyhow::Result<StopPoint> {
         let text = text.trim();
         if let Ok(event) = text.trim_start_matches('#').parse() {
             return Ok(StopPoint::Event(event));
         }
 
-        let current = clock::local_time(replay.wall_ms(replay.now()), &style.zone);
+        let current = clock::local_time(now_ms, &style.zone);
         let in_zone = |civil: DateTime| civil.to_zoned_datetime(style.zone.clone());
         let moment = if let Ok(moment) = text.parse::<DateTime>() {
             in_zone(moment)?

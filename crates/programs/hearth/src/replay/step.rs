@@ -119,7 +119,7 @@ impl<'a> StepSession<'a> {
             ["back" | "b", count] => self.go_to(self.replay.input_number().saturating_sub(parse_number(count)?)),
             ["goto" | "g", to] => self.go_to(parse_number(to)?),
             ["until" | "u", when] => {
-                let until = StopPoint::parse(when, &self.replay, self.style)
+                let until = StopPoint::parse(when, self.replay.wall_ms(self.replay.now()), self.style)
                     .map_err(|error| CliError::from_error(Exit::Usage, error))?;
                 self.run_until(|step, _| until.is_reached_by(step), |replay| until.is_passed(replay))
             }

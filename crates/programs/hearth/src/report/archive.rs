@@ -37,7 +37,7 @@ pub(super) struct FinishedReport {
 impl ReportArchive {
     pub(super) fn add_file(&mut self, name: &str, content: ReportContent) {
         if let ReportContent::Recording(recording) = &content
-            && recording.collect_secrets(&mut self.secrets)
+            && recording.content.collect_secrets(&mut self.secrets)
         {
             return self.note_omission(name, CONTAINS_SECRET_REASON);
         }
@@ -69,7 +69,7 @@ impl ReportArchive {
     fn masked_bytes(&self, content: ReportContent) -> Option<Vec<u8>> {
         let text = match content {
             ReportContent::Recording(recording) => {
-                return (!recording.contains(&self.secrets)).then_some(recording.bytes);
+                return (!recording.content.contains(&self.secrets)).then_some(recording.bytes);
             }
             ReportContent::Text(bytes) => self.secrets.mask_external(&bytes),
             ReportContent::Json(value) => format!("{:#}\n", self.mask_json(value)),

@@ -3,7 +3,7 @@
 
 mod archive;
 mod configuration;
-mod recording;
+pub(crate) mod recording;
 
 use crate::connection::{RESPONSE_TIMEOUT, query};
 use crate::error::{CliError, Exit};
@@ -16,7 +16,7 @@ use configuration::ConfigFacts;
 use hearth_api::{Reply, Request};
 use hearth_display::status::{StatusFilter, status_text};
 use hearth_display::{OutputStyle, sanitize};
-use hearth_recording::{Record, RecordingReader};
+use hearth_recording::StoredHead;
 use jiff::tz::TimeZone;
 use recording::Recording;
 use std::fmt::Write as _;
@@ -128,9 +128,7 @@ fn add_recordings(socket: &Path, archive: &mut ReportArchive) {
         }
 
         // A file that has only just been created has no header yet.
-        let Ok(Some(Ok(Record::Head(head)))) = RecordingReader::new(&bytes).map(|mut reader| reader.next()) else {
-            continue;
-        };
+        let Some(head) = StoredHead::read(&bytes) else { continue };
         match incarnations.last_mut() {
             Some((incarnation, parts, _)) if *incarnation == head.incarnation => parts.insert(0, bytes),
             _ => incarnations.push((head.incarnation, vec![bytes], file)),

@@ -1,59 +1,104 @@
 //! Decodes recordings so that they can be checked for secrets, which their delta encoding hides from a byte search.
+//!
+//! The runs before an upgrade were recorded by another release, so nothing here depends on the controller's types.
 
 use hearth_config::Secrets;
-use hearth_controller::Input;
-use hearth_recording::{InitialState, ReadError, Record, RecordingReader};
-use hearth_types::{Incarnation, NodeName};
-use hearth_wire::{Message, Segment};
+use hearth_recording::{ReadError, StoredHead, StoredReader, StoredRecord, cbor_to_json};
+use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashSet};
 
 /// The recording of one run of hearthd, with its decoded content.
-#[derive(Default)]
 pub(super) struct Recording {
     /// The recording without damaged or incomplete blocks, which cannot be checked.
     pub(super) bytes: Vec<u8>,
-    /// Every distinct text string that occurs in the recording.
-    strings: HashSet<String>,
-    /// Every distinct byte string that occurs in the recording.
-    binaries: HashSet<Vec<u8>>,
+    pub(super) content: RecordedStrings,
 }
-
-/// The fragments received over each channel between nodes, by their number.
-type FragmentsByChannel = BTreeMap<(NodeName, Incarnation, u64), BTreeMap<u64, Segment>>;
 
 impl Recording {
     /// Decodes the files of one run, oldest first.
     ///
     /// # Errors
-    /// A record was written by a version that this one cannot read.
+    /// A record cannot be read by this version.
     pub(super) fn decode(parts: &[Vec<u8>]) -> Result<Recording, ReadError> {
-        let (mut recording, mut channels) = (Recording::default(), FragmentsByChannel::new());
+        let (mut bytes, mut readers) = (Vec::new(), Vec::new());
         for part in parts {
-            let (mut reader, mut end) = (RecordingReader::new(part)?, 0);
-            while let Some(item) = reader.next().filter(|_| !reader.is_truncated()) {
-                match item {
-                    Err(ReadError::Damaged(_)) => break,
-                    item => recording.add_item(item?, &mut channels)?,
+            let (mut reader, mut end) = (StoredReader::new(part)?, 0);
+            readers.push(reader.clone());
+            while let Some(record) = reader.next().filter(|_| !reader.is_truncated()) {
+                if let Err(ReadError::Damaged(_)) = record {
+                    break;
                 }
-                end = reader.offset();
+                end = record.map(|_| reader.offset())?;
             }
-            recording.bytes.extend_from_slice(&part[..end]);
+            bytes.extend_from_slice(&part[..end]);
+        }
+        let content = RecordedStrings::find(readers.into_iter().flatten().flatten())?;
+        Ok(Recording { bytes, content })
+    }
+}
+
+/// The distinct strings that occur in a recording.
+#[derive(Default)]
+pub(crate) struct RecordedStrings {
+    strings: HashSet<String>,
+    binaries: HashSet<Vec<u8>>,
+}
+
+/// The members of a recorded `hearth_wire::Segment` that are needed to reassemble a message.
+#[derive(Deserialize)]
+struct Fragment {
+    from: String,
+    incarnation: u64,
+    session: u64,
+    number: u64,
+    #[serde(rename = "last")]
+    ends_message: bool,
+    bytes: Vec<u8>,
+}
+
+impl RecordedStrings {
+    /// Finds the strings in the records, including those in checkpoints and in the messages between nodes.
+    ///
+    /// # Errors
+    /// A record is malformed, or has a segment of an unknown form.
+    pub(crate) fn find(records: impl Iterator<Item = StoredRecord>) -> Result<RecordedStrings, ReadError> {
+        let unknown = |error: serde_json::Error| ReadError::Unknown(error.to_string());
+        let (mut found, mut fragments) = (RecordedStrings::default(), BTreeMap::new());
+        for record in records {
+            let (StoredRecord::Head(StoredHead { bytes, .. }) | StoredRecord::Input { bytes, .. }) = record else {
+                continue;
+            };
+            let value = cbor_to_json(&bytes)?;
+            if let Some(segment) = value.pointer("/Packet/message/Segment") {
+                let part = Fragment::deserialize(segment).map_err(unknown)?;
+                // Number 0 marks a segment without data.
+                if part.number > 0 {
+                    fragments.insert((part.from.clone(), part.incarnation, part.session, part.number), part);
+                }
+            } else if let Some(checkpoint) = value.pointer("/begin/Checkpoint") {
+                let checkpoint = Vec::deserialize(checkpoint).map_err(unknown)?;
+                found.add_cbor(&checkpoint);
+                found.add_hooks(&cbor_to_json(&checkpoint)?);
+            } else {
+                found.add_cbor(&bytes);
+                found.add_hooks(&value);
+            }
         }
 
         // Reassemble the messages between nodes, because a fragment boundary may fall in the middle of a password.
-        let fragments: Vec<Segment> = channels.into_values().flat_map(BTreeMap::into_values).collect();
+        let fragments: Vec<Fragment> = fragments.into_values().collect();
         for fragments in fragments.split_inclusive(|fragment| fragment.ends_message) {
             let message: Vec<u8> = fragments.iter().flat_map(|fragment| fragment.bytes.iter().copied()).collect();
-            recording.add_cbor(&message);
-            recording.binaries.insert(message);
+            found.add_cbor(&message);
+            found.binaries.insert(message);
         }
-        Ok(recording)
+        Ok(found)
     }
 
     /// Adds the secrets found in the recording to `secrets`, and returns true if there are any. The recording must be
     /// searched itself, because the configuration files may have changed since it was written.
-    pub(super) fn collect_secrets(&self, secrets: &mut Secrets) -> bool {
+    pub(crate) fn collect_secrets(&self, secrets: &mut Secrets) -> bool {
         // A resource name is a whole string, or a string in the JSON of the cluster state.
         let parts = self.strings.iter().filter(|string| string.contains("::")).flat_map(|string| string.split('"'));
         parts
@@ -69,38 +114,19 @@ impl Recording {
         contents.any(|bytes| secrets.occur_in(bytes))
     }
 
-    fn add_item(&mut self, item: Record, channels: &mut FragmentsByChannel) -> Result<(), ReadError> {
-        match item {
-            Record::Head(head) => match &head.initial_state {
-                InitialState::Checkpoint(checkpoint) => self.add_cbor(&checkpoint.0),
-                InitialState::Start(start) => {
-                    self.strings.extend(start.config.configured_names().map(String::from));
-                    self.add_json(serde_json::to_value(start).map_err(|error| ReadError::Unknown(error.to_string()))?);
-                }
-            },
-            Record::Input { input, bytes, .. } => match *input {
-                Input::Packet { message: Message::Segment(segment), .. } if segment.number > 0 => {
-                    let channel = channels.entry((segment.from.clone(), segment.incarnation, segment.session));
-                    channel.or_default().insert(segment.number, Segment::clone(&segment));
-                }
-                // Use the words of the configuration as well. In the encoded input, the arguments of a hook are
-                // separate strings, so a password cannot be recognized there.
-                Input::Reconfigured(config) | Input::Installed { config, .. } => {
-                    self.strings.extend(config.configured_names().map(String::from));
-                    self.add_cbor(&bytes);
-                }
-                _ => self.add_cbor(&bytes),
-            },
-            Record::Gap(_) | Record::WallTime(..) | Record::End => {}
+    /// Adds each hook as it is written in haresources. Its arguments are recorded as separate strings, among which a
+    /// password cannot be recognised.
+    fn add_hooks(&mut self, value: &Value) {
+        // A provider has a program and arguments too, but also its whole word.
+        if let (Some(program), Some(args)) = (value["program"].as_str(), value["args"].as_array())
+            && value["word"].is_null()
+        {
+            let args = args.iter().filter_map(Value::as_str);
+            self.strings.insert(args.fold(format!("notify::{program}"), |word, argument| word + "::" + argument));
         }
-        Ok(())
-    }
-
-    fn add_json(&mut self, value: Value) {
         match value {
-            Value::String(string) => drop(self.strings.insert(string)),
-            Value::Array(values) => values.into_iter().for_each(|value| self.add_json(value)),
-            Value::Object(members) => members.into_iter().for_each(|(_, value)| self.add_json(value)),
+            Value::Array(values) => values.iter().for_each(|value| self.add_hooks(value)),
+            Value::Object(members) => members.values().for_each(|value| self.add_hooks(value)),
             _ => {}
         }
     }

@@ -257,7 +257,7 @@ pub fn read_recording(path: &Path) -> io::Result<Vec<u8>> {
         let decrypted = keys.iter().find_map(|key| match magic == FILE_MAGIC {
             true => decrypt_chunks(key, sealed),
             false => decrypt_legacy(key, &sealed[..SALT_LEN], &sealed[SALT_LEN..])
-                .filter(|plain| plain.starts_with(hearth_recording::MAGIC)),
+                .filter(|plain| plain.starts_with(hearth_recording::MAGIC_PREFIX)),
         });
         let reason = "it contains passwords from haresources, so only the machine that wrote it can read it";
         plain.extend(decrypted.ok_or_else(|| io::Error::other(reason))?);

@@ -3,7 +3,7 @@
 use crate::config::FakeEnvironment;
 use hearth_config::Sources;
 use hearth_controller::{Controller, Start};
-use hearth_recording::{Record, RecordingReader};
+use hearth_recording::{StoredReader, StoredRecord};
 use hearth_runtime::storage::Storage;
 use hearth_runtime::vault;
 use hearth_types::{Incarnation, NodeIdentity, Timestamp};
@@ -54,8 +54,8 @@ fn assert_format_is_readable(format: &str, node: &str) {
     }
 
     let recording = vault::read_recording(&directory.path().join("part.rec")).unwrap();
-    let items: Vec<Record> = RecordingReader::new(&recording).unwrap().collect::<Result<_, _>>().unwrap();
-    let inputs = items.iter().filter(|item| matches!(item, Record::Input { .. })).count();
+    let items: Vec<StoredRecord> = StoredReader::new(&recording).unwrap().collect::<Result<_, _>>().unwrap();
+    let inputs = items.iter().filter(|item| matches!(item, StoredRecord::Input { .. })).count();
     assert!(inputs > 10, "only {inputs} inputs");
 
     let (_storage, found) = Storage::open(directory.path()).unwrap();
