@@ -1,9 +1,8 @@
 //! Changes a node's configuration files, and makes its daemon reload them. The daemon may reject the change.
 
-use crate::layout::ms;
 use crate::mutant::Mutant;
-use crate::queue::SimEvent;
 use crate::world::Simulator;
+use hearth_config::Config;
 use hearth_controller::{Input, ReloadPrecedence};
 use hearth_types::NodeName;
 use std::time::Duration;
@@ -43,22 +42,6 @@ impl Simulator {
         }
     }
 
-    /// Schedules [`hearth_controller::Output::WriteResources`]. The text must be that of a variant.
-    pub(crate) fn schedule_resources_write(&mut self, node: usize, id: u64, text: &str) {
-        let Some(variant) = self.site.layout.crm.iter().rposition(|file| file.text == text) else { return };
-        let host = &mut self.site.hosts[node];
-        let (delay, incarnation) = (host.rng.duration(ms(2), ms(60)), host.incarnation);
-        self.schedule(delay, SimEvent::WriteResourcesFile { node, incarnation, id, variant });
-    }
-
-    pub(crate) fn write_resources_file(&mut self, node: usize, (incarnation, id): (u64, u64), variant: usize) {
-        if self.site.hosts[node].incarnation == incarnation && self.site.hosts[node].controller.is_some() {
-            self.reload_variant(node, variant);
-            let result = Ok(hearth_config::config_digests(&self.site.hosts[node].config).0);
-            self.feed_input(node, Input::NodeListChanged { id, result });
-        }
-    }
-
     /// Writes this list of nodes to a node's ha.cf, and reloads its daemon.
     pub(crate) fn set_node_list(&mut self, node: usize, nodes: &[usize]) {
         let names = nodes.iter().map(|other| self.site.layout.names[*other].clone()).collect();
@@ -66,12 +49,18 @@ impl Simulator {
         self.reload_files(node);
     }
 
-    fn write_node_list(&mut self, node: usize, names: Vec<NodeName>) {
-        let cluster = &mut self.site.hosts[node].config.cluster;
-        cluster.permits = self.site.layout.permits(names.len());
-        cluster.unfenced_takeover = self.site.layout.written_unfenced_takeover(names.len());
-        cluster.tiebreaker_disk = self.site.layout.tiebreaker_device(names.len());
-        cluster.nodes = names;
+    pub(crate) fn write_node_list(&mut self, node: usize, names: Vec<NodeName>) {
+        self.site.hosts[node].config = self.config_with_nodes(node, names);
+    }
+
+    /// Returns the configuration of a node with another list of nodes.
+    pub(crate) fn config_with_nodes(&self, node: usize, names: Vec<NodeName>) -> Config {
+        let mut config = self.site.hosts[node].config.clone();
+        config.cluster.permits = self.site.layout.permits(names.len());
+        config.cluster.unfenced_takeover = self.site.layout.written_unfenced_takeover(names.len());
+        config.cluster.tiebreaker_disk = self.site.layout.tiebreaker_device(names.len());
+        config.cluster.nodes = names;
+        config
     }
 
     /// Makes the daemon reload its configuration files. Returns the reasons for which it rejects them, in which case it
@@ -101,42 +90,5 @@ impl Simulator {
             self.configure_third_machine_probes(node);
         }
         refusal_reasons
-    }
-
-    /// Executes [`hearth_controller::Output::ChangeNodeList`] as the driver does.
-    pub(crate) fn change_node_list(
-        &mut self,
-        node: usize,
-        (incarnation, id): (u64, u64),
-        change: &hearth_config::NodeListChange,
-        commit: bool,
-    ) {
-        let host = &self.site.hosts[node];
-        let Some(controller) = host.controller.as_ref().filter(|_| host.incarnation == incarnation) else { return };
-        if !host.is_unfrozen() {
-            // A frozen daemon does not read or write files.
-            return self
-                .schedule(ms(50), SimEvent::ChangeNodeList { node, incarnation, id, change: change.clone(), commit });
-        }
-
-        let mut config = host.config.clone();
-        config.cluster.nodes = change.applied_to(&config.cluster.nodes);
-        config.cluster.permits = self.site.layout.permits(config.cluster.nodes.len());
-        config.cluster.unfenced_takeover = self.site.layout.written_unfenced_takeover(config.cluster.nodes.len());
-        config.cluster.tiebreaker_disk = self.site.layout.tiebreaker_device(config.cluster.nodes.len());
-        let mut refusal_reasons = controller.reload_refusal_reasons(host.clock.to_local(self.site.now), &config);
-        if host.node_list != host.config.cluster.nodes {
-            refusal_reasons.push("its files name others than its daemon has read".to_owned());
-        }
-
-        let result = match refusal_reasons.is_empty() {
-            true => Ok(hearth_config::config_digests(&config).0),
-            false => Err(refusal_reasons.join("; ")),
-        };
-        if commit && result.is_ok() {
-            self.write_node_list(node, config.cluster.nodes);
-            self.reload_files(node);
-        }
-        self.feed_input(node, Input::NodeListChanged { id, result });
     }
 }

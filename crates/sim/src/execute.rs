@@ -25,7 +25,12 @@ impl Simulator {
         let host = &mut self.site.hosts[node];
 
         match output {
-            Output::Send { link, version, message } => {
+            Output::Send { link, version, mut message } => {
+                if let (hearth_wire::Message::Heartbeat(heartbeat), Some(version)) =
+                    (&mut message, host.outdated_version)
+                {
+                    std::sync::Arc::make_mut(heartbeat).wire_version = Some(version);
+                }
                 if self.site.mutant == Some(Mutant::PetsWhileUnclean) && host.reset_at.is_some() {
                     self.pet_watchdog(node);
                 }
@@ -78,8 +83,6 @@ impl Simulator {
                 ));
                 self.schedule(ms(20), SimEvent::AlertDone { node, incarnation, id });
             }
-            Output::ChangeNodeList { id, change, commit } => self.schedule_node_list_change(node, id, change, commit),
-            Output::WriteResources { id, text } => self.schedule_resources_write(node, id, &text),
             Output::ProbeAddresses { resources } => {
                 host.probed_addresses = resources.into_iter().collect();
                 self.start_probing(node);
@@ -136,12 +139,10 @@ impl Simulator {
         }
     }
 
-    fn schedule_node_list_change(&mut self, node: usize, id: u64, change: hearth_config::NodeListChange, commit: bool) {
-        let incarnation = self.site.hosts[node].incarnation;
-        self.schedule(ms(3), SimEvent::ChangeNodeList { node, incarnation, id, change, commit });
-    }
-
-    fn handle_reply(&mut self, node: usize, token: u64, reply: hearth_api::Reply, more: bool) {
+    pub(crate) fn handle_reply(&mut self, node: usize, token: u64, reply: hearth_api::Reply, more: bool) {
+        if let hearth_api::Reply::NodesPrepared { json } = &reply {
+            return self.begin_node_list_change(node, token, json);
+        }
         if self.site.mutant == Some(Mutant::NeverAnswers) {
             return;
         }
@@ -176,7 +177,7 @@ impl Simulator {
         self.site.hosts[node].events.push(logged);
     }
 
-    /// Schedules `hearth release`, for a mutant that ends every quarantine at once.
+    /// Schedules a release, for a mutant that ends every quarantine at once.
     fn schedule_release(&mut self, node: usize, name: &str, delay: Duration) {
         let request = hearth_api::Request::Release { name: name.to_owned() };
         self.schedule(delay, SimEvent::RepeatRequest { node, request, remaining: 0 });

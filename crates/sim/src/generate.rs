@@ -8,8 +8,7 @@ use crate::faults::{features, flapping, node_list, rare, restores, stuck, timers
 use crate::layout::{Layout, LinkKind, address, filesystem, group, ms, script};
 use crate::rng::Rng;
 use crate::run::{Run, Step};
-use hearth_types::{GroupSpec, RELEASED_WIRE_VERSION, ResourceSpec};
-use hearth_wire::NEWEST_VERSION;
+use hearth_types::{GroupSpec, ResourceSpec};
 use std::time::Duration;
 
 /// The maximum number of times that a node's carrier returns in one run. Each return doubles the time that the daemon
@@ -70,7 +69,7 @@ pub fn draw_without_features(seed: u64, nodes: Option<usize>) -> Run {
 
     // A run that changes the list of nodes loses no node permanently.
     let lost_nodes = if layout.changing_node.is_some() { Vec::new() } else { draw_lost_nodes(&mut rng, &layout) };
-    draw_version_changes(&mut Rng::new(seed, "packages"), &layout, &mut steps);
+    draw_daemon_replacements(&mut Rng::new(seed, "packages"), &layout, &mut steps);
     draw_forced_stops(&mut Rng::new(seed, "forced"), &mut steps);
     stuck::insert_isolation_with_failing_stops(&mut Rng::new(seed, "stuck"), &layout, &mut steps);
     unprobed_freeze::insert_unprobed_freeze(&mut Rng::new(seed, "blind"), &layout, &mut steps);
@@ -91,31 +90,16 @@ pub fn draw_without_features(seed: u64, nodes: Option<usize>) -> Run {
     Run { seed, layout, steps, lost_nodes, final_node_list }
 }
 
-/// Adds upgrades and downgrades between the wire versions of releases to one run in three (R-WIRE-6).
-fn draw_version_changes(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+/// Replaces daemons, as an upgrade does, in one run in three (R-LEAVE-2).
+fn draw_daemon_replacements(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if !rng.chance(333) {
         return;
     }
 
-    let versions = u64::from(NEWEST_VERSION - RELEASED_WIRE_VERSION) + 1;
-    let version = |rng: &mut Rng| RELEASED_WIRE_VERSION + rng.below(versions) as u8;
-    for _ in 0..1 + rng.below(5) {
+    for _ in 0..1 + rng.below(4) {
         let (index, node) = (rng.index(steps.len() + 1), rng.index(layout.names.len()));
-        let upgrade =
-            [(Act::InstallPackage(node, version(rng)), ms(0)), (Act::Kill(node), ms(60)), (Act::Start(node), ms(0))];
-        // A package may also be installed without a restart, and take effect whenever the daemon next starts.
-        let count = if rng.chance(700) { 3 } else { 1 };
-        let wait = rng.duration(ms(0), ms(1500));
-        let mut upgrade: Vec<Step> = upgrade.into_iter().take(count).map(|(act, wait)| Step { act, wait }).collect();
-        if let Some(last) = upgrade.last_mut() {
-            last.wait = wait;
-        }
-        steps.splice(index..index, upgrade);
-    }
-
-    for node in 0..layout.names.len() {
-        let act = Act::InstallPackage(node, version(rng));
-        steps.insert(0, Step { act, wait: Duration::ZERO });
+        let replacement = [(Act::Kill(node), ms(60)), (Act::Start(node), rng.duration(ms(0), ms(1500)))];
+        steps.splice(index..index, replacement.map(|(act, wait)| Step { act, wait }));
     }
 }
 

@@ -14,7 +14,6 @@ use crate::world::Simulator;
 use hearth_api::Request;
 use hearth_controller::ClusterState;
 use hearth_types::{GroupSpec, NodeName, ResourceId};
-use hearth_wire::NEWEST_VERSION;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -238,9 +237,10 @@ fn repair_all_faults(world: &mut Simulator, lost: &[usize]) {
         world.act(&Act::Duplicate(node, false));
         world.act(&Act::Resume(node));
         world.act(&Act::Thaw(node));
-        world.act(&Act::InstallPackage(node, NEWEST_VERSION));
+        let newest = world.site.newest_version();
+        world.act(&Act::InstallPackage(node, newest));
 
-        let is_old = world.site.hosts[node].config.cluster.wire_version < NEWEST_VERSION;
+        let is_old = world.site.hosts[node].config.cluster.wire_version < newest;
         if world.site.hosts[node].disk.failed || is_old || wrong_key {
             world.act(&Act::Kill(node));
         }

@@ -173,6 +173,8 @@ pub struct Host {
     /// The newest wire version that the installed package supports. It takes effect at the next start of the daemon
     /// (R-WIRE-6).
     pub package_version: u8,
+    /// The version that the heartbeats report for the cluster state, if the daemon poses as an older release.
+    pub outdated_version: Option<u8>,
     /// True if the daemon will read a wrong key at its next start.
     pub wrong_key: bool,
     /// True if the daemon was started with the wrong key.
@@ -275,6 +277,7 @@ impl Host {
             is_unpowered_by_strips: false,
             key_ring: None,
             package_version: hearth_wire::NEWEST_VERSION,
+            outdated_version: None,
             wrong_key: false,
             uses_wrong_key: false,
             announced: None,

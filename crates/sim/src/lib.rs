@@ -44,6 +44,7 @@ mod migrate;
 mod mutant;
 pub mod network;
 mod no_op;
+mod node_list;
 mod packets;
 mod perform;
 mod power;

@@ -178,7 +178,7 @@ impl LoadedPair {
         }
     }
 
-    /// Runs `hearth standby` on `node`, which moves all its groups away.
+    /// Runs `hb_standby` on `node`, which moves all its groups away.
     pub fn standby(&mut self, node: usize) {
         let request = Request::Standby { which: GroupSelector::All, wait: true };
         self.schedule(ms(0), node, Input::Request { token: 1, request, by: "root".into() });

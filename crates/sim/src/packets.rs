@@ -34,9 +34,7 @@ impl Simulator {
 
         let host = &mut self.site.hosts[node];
         let secret = if host.wrong_key { b"another key".to_vec() } else { b"the key of the cluster".to_vec() };
-        let max_version = host.config.cluster.wire_version;
-        let key_ring = KeyRing::new("sim", 1, [(1, AuthMethod::Sha256, secret)]).ok();
-        host.key_ring = key_ring.map(|key_ring| key_ring.with_max_version(max_version));
+        host.key_ring = KeyRing::new("sim", 1, [(1, AuthMethod::Sha256, secret)]).ok();
     }
 
     /// Reports to a daemon whether its heartbeat paths on networks are open.

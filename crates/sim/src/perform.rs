@@ -306,12 +306,7 @@ impl Simulator {
                 self.feed_input(node, Input::Planned { number });
             }
             SimEvent::Planned { .. } => {}
-            SimEvent::ChangeNodeList { node, incarnation, id, change, commit } => {
-                self.change_node_list(node, (incarnation, id), &change, commit)
-            }
-            SimEvent::WriteResourcesFile { node, incarnation, id, variant } => {
-                self.write_resources_file(node, (incarnation, id), variant)
-            }
+            SimEvent::ChangeNodeList(change) => self.advance_node_list_change(*change),
             SimEvent::SlotPoll { node, incarnation } => self.poll_slot(node, incarnation),
             SimEvent::SlotResult { node, incarnation, result } => self.report_slot_read(node, incarnation, result),
             SimEvent::LockAttempt { node, incarnation, wakeup } => self.begin_lock_attempt(node, incarnation, wakeup),

@@ -81,10 +81,8 @@ pub enum SimEvent {
     PillTimeout { node: usize, incarnation: u64, id: FenceId },
     /// An alert script has exited.
     AlertDone { node: usize, incarnation: u64, id: AlertId },
-    /// A daemon validates a change to the list of nodes, or commits it to its files.
-    ChangeNodeList { node: usize, incarnation: u64, id: u64, change: hearth_config::NodeListChange, commit: bool },
-    /// A daemon replaces its `resources.crm` with that of a variant.
-    WriteResourcesFile { node: usize, incarnation: u64, id: u64, variant: usize },
+    /// The driver continues a `hearth node add` or `hearth node remove`.
+    ChangeNodeList(Box<crate::node_list::NodeListTransaction>),
     /// A node that was reset has booted.
     Boot { node: usize },
     /// A booting node raises or drops the link of the direct cable.

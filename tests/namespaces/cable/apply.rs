@@ -400,7 +400,7 @@ fn a_typo_that_would_stop_a_service_or_drop_a_heartbeat_path_is_refused() {
         ("haresources", "::one", "::one check::is_redy", "is_redy is not installed"),
         ("haresources", "::one", "::one needs::process:nothing", "needs::process:nothing fails"),
         ("ha.cf", "eth1", "eht1", "no interface eht1"),
-        ("ha.cf", "keepalive", "wire_version 6\nkeepalive", "never returns to an older one"),
+        ("ha.cf", "keepalive", "wire_version 6\nkeepalive", "release 0.4.0 is still running"),
     ] {
         let original = read_config(&testbed, "a", name);
         edit_config(&testbed, "a", name, |text| text.replace(correct, wrong));

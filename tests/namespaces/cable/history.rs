@@ -165,26 +165,14 @@ fn failure_has_the_same_time_on_every_node_and_after_restarts() {
     }
 }
 
-/// Harm: the old package is reinstalled and cannot read the state.
+/// Harm: anyone who receives a node's state for analysis can read a database password.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn state_is_encrypted_unless_wire_version_4_is_configured() {
-    let pinned_version = "wire_version 4\n";
-    let testbed = start_pair(pinned_version);
-    let paths = ["state/state", "state/log"].map(|file| testbed.cluster.lab.host_dir("b").join(file));
-    let files = || paths.iter().map(|path| std::fs::read_to_string(path).unwrap()).collect::<String>();
-    let is_plain = || files().contains(PASSWORD) && !files().contains("sealed ");
-    assert!(is_plain());
-
-    // Node a still holds the cluster at version 4.
-    let unpinned = ConfigFiles { ha_cf: testbed.files.ha_cf.replace(pinned_version, ""), ..testbed.files.clone() };
-    testbed.cluster.write_config("b", &unpinned).unwrap();
-    testbed.run_command("b", &["reload"]);
+fn state_with_a_password_is_encrypted() {
+    let testbed = start_pair("");
     stop_daemon(&testbed, "b");
-    assert!(!files().contains(PASSWORD));
-
-    testbed.cluster.write_config("b", &testbed.files).unwrap();
-    start_and_rejoin(&testbed, "b");
-    assert!(is_plain());
-    assert!(paths.iter().all(|path| path.metadata().unwrap().permissions().mode() & 0o077 == 0));
+    for path in ["state/state", "state/log"].map(|file| testbed.cluster.lab.host_dir("b").join(file)) {
+        assert!(!std::fs::read_to_string(&path).unwrap().contains(PASSWORD));
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o077, 0);
+    }
 }

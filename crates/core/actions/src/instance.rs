@@ -58,8 +58,6 @@ pub enum Presence {
     Online,
     /// The node is shutting down, so its stops do not wait for those that cannot happen.
     Leaving,
-    /// The node is online, but the protocol version is too old to order restarts between nodes.
-    Uncoordinated,
     /// The node is a member, but does not respond. The planner waits for its stops until it is lost; other nodes do not.
     Silent,
     /// The node is not a member.

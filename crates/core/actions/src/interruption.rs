@@ -34,8 +34,7 @@ impl Solver<'_> {
         for slot in 0..self.slots.len() {
             if self.is_ignored(slot) {
                 let slot = &mut self.slots[slot];
-                slot.cause = None;
-                slot.is_up = slot.instance.phase == Phase::Running && slot.instance.presence == Presence::Uncoordinated;
+                (slot.cause, slot.is_up) = (None, false);
                 continue;
             }
 

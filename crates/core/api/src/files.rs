@@ -331,9 +331,6 @@ pub struct History {
     /// True if the cluster uses this node's resource configuration, and every resource that was removed from it has
     /// stopped.
     pub is_settled: bool,
-    /// True if the protocol version in use supports verifying a configuration change and reverting it on failure.
-    #[serde(default)]
-    pub can_revert: bool,
     /// True while the cluster is verifying the latest configuration change, and has not decided whether to keep or
     /// revert it.
     #[serde(default)]

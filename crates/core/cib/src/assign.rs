@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use hearth_types::{AssignmentId, GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec};
 
 use crate::state::{Assignment, MemberState, RequestedPlacement};
-use crate::{Capability, ChangeKind, ClearSubject, ClusterState, MigrationStage, Rejection, RequestId};
+use crate::{ChangeKind, ClearSubject, ClusterState, MigrationStage, Rejection, RequestId};
 
 impl ClusterState {
     /// Checks that groups may be assigned to a node: it must be a member, be clean, and have probed its resources
@@ -119,7 +119,7 @@ impl ClusterState {
     fn is_adoption(&self, group: &GroupSpec, node: &NodeName) -> bool {
         let is_running =
             |member: &ResourceSpec| self.active_flag(&member.id, node).is_some() && self.is_started(&member.id, node);
-        self.supports(Capability::Overrides) && self.included_members(group).iter().all(is_running)
+        self.has_rules_of(6) && self.included_members(group).iter().all(is_running)
     }
 
     /// Withdraws the assignment of a group. Its resources stay flagged as possibly active until the node reports that

@@ -8,7 +8,7 @@ use hearth_types::{GroupId, Incarnation, NodeName, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::state::MemberState;
-use crate::{Capability, ClusterState, Rejection, list};
+use crate::{ClusterState, Rejection, list};
 
 /// The maximum length of a name or a value, in bytes. The whole cluster state is sent to every new member.
 pub const MAX_ATTRIBUTE_BYTES: usize = 1024;
@@ -130,7 +130,6 @@ impl ClusterState {
         number: u64,
         changes: &[AttributeChange],
     ) -> Result<(), Rejection> {
-        self.require(Capability::Attributes)?;
         let node = self.node_mut(sender)?;
         if node.incarnation != incarnation {
             return Err(Rejection::Incarnation { node: sender.clone(), known: node.incarnation, named: incarnation });

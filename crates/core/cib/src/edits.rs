@@ -1,7 +1,7 @@
 //! Recognises a resource after an edit, and keeps its group on the same node. In haresources the id of a resource includes its
 //! arguments, so every edit gives it a new id.
 
-use crate::{Capability, ClusterState, Entry, IndexedModel};
+use crate::{ClusterState, Entry, IndexedModel};
 use alloc::vec::Vec;
 use hearth_types::{GroupSpec, ResourceSpec};
 
@@ -13,7 +13,7 @@ impl ClusterState {
     #[must_use]
     pub fn with_kept_assignments(&self, entry: Entry) -> Entry {
         let configures = entry.flatten_batch().iter().any(|entry| matches!(entry, Entry::Configure { .. }));
-        if !configures || !self.supports(Capability::Verification) {
+        if !configures {
             return entry;
         }
         let mut next = self.clone();

@@ -2,7 +2,7 @@
 
 use hearth_types::{Index, NodeName, OpAction, ResourceId};
 
-use crate::{Capability, ChangeKind, ClusterState, Rejection};
+use crate::{ChangeKind, ClusterState, Rejection};
 
 impl ClusterState {
     /// Removes the failure that the entry at `index` recorded.
@@ -16,8 +16,6 @@ impl ClusterState {
         action: OpAction,
         index: Index,
     ) -> Result<(), Rejection> {
-        self.require(Capability::FailureExpiry)?;
-
         let key = (resource.clone(), node.clone(), action);
         let is_newest = self.failures.get(&key).is_some_and(|failure| failure.index == index);
         if !is_newest || matches!(action, OpAction::Stop | OpAction::Probe) {

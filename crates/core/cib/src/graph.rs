@@ -4,7 +4,7 @@ use hearth_crm::{AgreedGraph, GraphSource};
 use hearth_types::{NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
-use crate::{Capability, ClusterState, Rejection};
+use crate::{ClusterState, Rejection};
 
 /// A node's forecast of what it will do with an instance. Other nodes need it for ordering, because it does not follow
 /// from the instance's assignment and state.
@@ -19,18 +19,12 @@ pub enum ActionForecast {
 }
 
 impl ClusterState {
-    /// Returns the first wire version in which all nodes can store a graph without losing part of it.
-    pub fn wire_version_for_graph(source: &GraphSource) -> u8 {
-        if source.priorities.is_empty() { Capability::Overrides.version() } else { Capability::Priorities.version() }
-    }
-
     /// Stores the resource graph of the configuration whose digest is `digest`.
     ///
     /// The new configuration may restart any instance. Each instance that is ordered with one on another node is
     /// therefore marked as possibly restarting, until its node has decided. Otherwise the node that decides first would
     /// act out of order.
     pub(crate) fn set_graph(&mut self, digest: u64, source: &GraphSource) -> Result<(), Rejection> {
-        self.require_wire_version(ClusterState::wire_version_for_graph(source))?;
         if digest != self.digest {
             return Err(Rejection::ConcurrentChange);
         }
@@ -38,7 +32,7 @@ impl ClusterState {
         let agreed = AgreedGraph::compile(source.clone());
         let is_observed = |id: &ResourceId| {
             self.spec(id).is_some_and(|spec| {
-                (spec.is_promoted_role() && self.supports(Capability::PromotedOutlook))
+                (spec.is_promoted_role() && self.has_rules_of(7))
                     || agreed.model().graph.edges(spec).is_some_and(|edges| edges.is_observed)
             })
         };

@@ -23,7 +23,6 @@ mod affected_groups;
 mod apply;
 mod assign;
 mod attribute;
-mod capability;
 mod change;
 mod commands;
 mod configure;
@@ -47,16 +46,15 @@ mod rejection;
 mod report;
 mod request;
 mod responses;
-mod rewrite;
 mod running;
 mod state;
 mod stateless;
+mod upgrade;
 mod verification;
 mod versions;
 mod wire;
 
 pub use attribute::{AttributeChange, AttributeOwner, Attributes, BROKEN_SCRIPT_PREFIX, MAX_ATTRIBUTE_BYTES};
-pub use capability::Capability;
 pub use change::{ChangeKind, LastChange};
 pub use commands::{Author, PersistentCommand};
 pub use confirmation::FenceConfirmation;
@@ -71,10 +69,10 @@ pub use overrides::{DrainGuard, Override, Overrides};
 pub use placement::{ADOPTION_AUTHOR, DATA_RETURN_AUTHOR, PlacementKind};
 pub use rejection::Rejection;
 pub use request::{DRILL_SUFFIX, RequestId, RequestKind, RequestLabel};
-pub use rewrite::{CrmFile, CrmFileContents, MAX_CRM_FILE_BYTES};
 pub use state::{
     Assignment, ClusterState, Failure, MAX_ANCESTORS, MIN_VOTERS_FOR_LEASES, MemberState, NodeState,
     RequestedPlacement, ResourceState, UncleanMark, Voter,
 };
+pub use upgrade::CrmFile;
 pub use verification::{ChangeVerification, RevertTarget, VerificationStage};
 pub use versions::{MAX_VERSIONS_KEPT, Versions};

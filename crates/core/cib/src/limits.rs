@@ -3,7 +3,7 @@
 
 use hearth_types::{GroupId, GroupSpec, ResourceId, ResourceSpec};
 
-use crate::{Capability, ChangeKind, ClusterState, Rejection};
+use crate::{ChangeKind, ClusterState, Rejection};
 
 impl ClusterState {
     /// Returns the resources that an assignment of the group starts: those before the group's limit, or all if it has
@@ -30,7 +30,6 @@ impl ClusterState {
         from: Option<&ResourceId>,
         reason: &str,
     ) -> Result<(), Rejection> {
-        self.require(Capability::Overrides)?;
         let group = self.model.group(id).ok_or_else(|| Rejection::UnknownGroup { group: id.clone() })?;
         let Some(from) = from else {
             self.group_limits.remove(id);

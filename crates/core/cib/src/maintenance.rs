@@ -6,7 +6,7 @@ use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
 use hearth_types::{GroupId, Incarnation, NodeName, OpAction, ResourceId, ResourceSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{Capability, ChangeKind, ClusterState, IndexedModel, Rejection};
+use crate::{ChangeKind, ClusterState, IndexedModel, Rejection};
 
 /// The scope of a maintenance command.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -116,7 +116,6 @@ impl ClusterState {
         begins: bool,
         author: &MaintenanceRequest,
     ) -> Result<(), Rejection> {
-        self.require(Capability::Maintenance)?;
         match subject {
             MaintenanceSubject::Node(node) => drop(self.node_mut(node)?),
             MaintenanceSubject::Group(group) if self.model.group(group).is_none() => {
@@ -189,7 +188,7 @@ impl ClusterState {
             self.maintenance.request_for_group(id).is_some()
                 && members.iter().all(|member| self.is_started(&member.id, node))
         };
-        if let Some(owner) = self.nodes.get(node).filter(|_| self.supports(Capability::ReturnInMaintenance)) {
+        if let Some(owner) = self.nodes.get(node).filter(|_| self.has_rules_of(8)) {
             let entry = |id: &GroupId| (id.clone(), (node.clone(), owner.incarnation));
             let mut interrupted = groups.iter().filter(was_running).map(entry).collect();
             self.maintenance.interrupted_groups.append(&mut interrupted);
@@ -228,7 +227,7 @@ impl ClusterState {
             let successor =
                 members.filter_map(|member| self.model.resource(&member.id)).map(|(group, _)| &group.id).next();
             let edited = || {
-                let old = old.filter(|_| self.supports(Capability::EditsKeepCommands))?;
+                let old = old.filter(|_| self.has_rules_of(7))?;
                 let edited_member =
                     old.resources.iter().find_map(|member| self.model.find_edited_resource(before, member))?;
                 let (group, _) = self.model.resource(&edited_member.id)?;

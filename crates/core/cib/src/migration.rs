@@ -7,7 +7,7 @@ use hearth_types::{AssignmentId, GroupId, NodeName, ResourceId, ResourceSpec, Sc
 use serde::{Deserialize, Serialize};
 
 use crate::state::{Assignment, ResourceState};
-use crate::{Capability, ChangeKind, ClusterState, Rejection};
+use crate::{ChangeKind, ClusterState, Rejection};
 
 /// A live migration that is in progress or is being cleaned up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +59,6 @@ impl ClusterState {
     /// The group must consist of one exclusive OCF resource that is healthy and active only on its owner, and the
     /// destination must be able to start it (R-TAKE-11).
     pub fn check_migration(&self, id: &GroupId, to: &NodeName) -> Result<(&ResourceSpec, &NodeName), Rejection> {
-        self.require(Capability::Migration)?;
         let group = self.model.group(id).ok_or_else(|| Rejection::UnknownGroup { group: id.clone() })?;
         let assignment = self.assignments.get(id).ok_or_else(|| Rejection::NotAssigned { group: id.clone() })?;
         let from = &assignment.node;

@@ -10,7 +10,7 @@ use hearth_types::{
 };
 
 use crate::state::{MAX_ANCESTORS, MemberState, UncleanMark, Voter};
-use crate::{Capability, ChangeKind, ClusterState, NodeState, Rejection, RequestId};
+use crate::{ChangeKind, ClusterState, NodeState, Rejection, RequestId};
 
 /// The maximum number of voters in an epoch (R-LEDGER-2).
 pub const MAX_VOTERS: usize = 7;
@@ -105,11 +105,9 @@ impl ClusterState {
         node_silent: bool,
         kept: &BTreeSet<ResourceId>,
     ) -> Result<(), Rejection> {
-        self.check_permit_supported(permit)?;
         let is_lost = self.node_mut(name)?.member == MemberState::Lost;
         let count = self.node_order.len();
-        let is_by_majority =
-            count > 2 && is_lost && permit == PermitKind::Unfenced && self.supports(Capability::UnfencedMajority);
+        let is_by_majority = count > 2 && is_lost && permit == PermitKind::Unfenced;
         if count != 2 && self.voters.len() != 1 && !is_by_majority {
             return Err(Rejection::NotAPair { count });
         }
@@ -271,7 +269,6 @@ impl ClusterState {
         incarnation: Incarnation,
         timeout_ms: Option<u32>,
     ) -> Result<(), Rejection> {
-        self.require(Capability::Watchdog)?;
         let node = self.node_mut(name)?;
         if timeout_ms.is_some() && node.member != MemberState::Admitted {
             return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
@@ -291,7 +288,6 @@ impl ClusterState {
         name: &NodeName,
         generation: MembershipGeneration,
     ) -> Result<(), Rejection> {
-        self.require(Capability::Watchdog)?;
         let node = self.check_lost_with_lease(name, generation)?;
         if node.watchdog_ms.is_none() {
             return Err(Rejection::NoWatchdog { node: name.clone() });
@@ -352,8 +348,7 @@ impl ClusterState {
         confirmation: &str,
         upto: Index,
     ) -> Result<(), Rejection> {
-        self.require(Capability::Fencing)?;
-        let fence_makes_clean = self.supports(Capability::CleanWhenOff);
+        let fence_makes_clean = self.has_rules_of(5);
         let node = self.node_mut(name)?;
         if node.member != MemberState::Lost && !(fence_makes_clean && node.is_unclean_before_joining()) {
             return Err(Rejection::FencedNodeNotLost { node: name.clone(), state: node.member.as_str() });
@@ -488,7 +483,6 @@ impl ClusterState {
         voters: &[Voter],
         permit: Option<PermitKind>,
     ) -> Result<(), Rejection> {
-        permit.map_or(Ok(()), |permit| self.check_permit_supported(permit))?;
         if name.number <= self.epoch.number {
             return Err(Rejection::EpochNumber { name: name.clone(), current: self.epoch.clone() });
         }
@@ -504,6 +498,7 @@ impl ClusterState {
             }
         }
 
+        self.upgrade();
         let before = core::mem::replace(&mut self.epoch, name.clone());
         self.ancestors.insert(0, before);
         self.ancestors.truncate(MAX_ANCESTORS);

@@ -7,7 +7,7 @@ use core::fmt;
 use hearth_types::{GroupId, GroupSpec, MultipleActive, NodeName, ResourceId, ResourceSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{Capability, ChangeKind, ClusterState, DuplicateInstances, IndexedModel, Rejection};
+use crate::{ChangeKind, ClusterState, DuplicateInstances, IndexedModel, Rejection};
 
 /// A change of the overrides.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,7 +93,6 @@ impl ClusterState {
         by: &str,
         guard: Option<&DrainGuard>,
     ) -> Result<(), Rejection> {
-        self.require(Capability::Overrides)?;
         if let (Override::Standby(node) | Override::Online(node), Some(guard)) = (change, guard) {
             self.node_mut(node)?;
             if guard.groups.is_empty() {
@@ -144,7 +143,7 @@ impl ClusterState {
             self.overrides.disabled.extend(added.map(|member| (member.primitive().into(), by.clone())));
         }
 
-        if self.supports(Capability::EditsKeepCommands) {
+        if self.has_rules_of(7) {
             let disabled_successor = |(_, old): (_, &ResourceSpec)| {
                 let by = self.overrides.disabled_by(old)?;
                 Some((self.model.find_edited_resource(before, old)?.primitive().into(), by.into()))

@@ -4,7 +4,7 @@
 
 use hearth_types::{GroupId, Index};
 
-use crate::{Capability, ClusterState, Rejection, RequestKind, RequestLabel, RequestedPlacement};
+use crate::{ClusterState, Rejection, RequestKind, RequestLabel, RequestedPlacement};
 
 /// The author of the placements that pin adopted groups. It is a stored format.
 pub const ADOPTION_AUTHOR: &str = "adoption";
@@ -43,7 +43,6 @@ impl ClusterState {
     /// Removes the placement that the log entry at `index` requested. The entry is rejected if a newer placement has
     /// replaced that one.
     pub(crate) fn end_placement(&mut self, group: &GroupId, index: Index) -> Result<(), Rejection> {
-        self.require(Capability::EndPlacement)?;
         if self.placements.get(group).is_none_or(|placement| placement.index != index) {
             return Err(Rejection::PlacementReplaced { group: group.clone() });
         }

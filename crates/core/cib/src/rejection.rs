@@ -90,8 +90,6 @@ pub enum Rejection {
     WireVersion { version: u8, current: u8 },
     #[error("{node} has not reported support for protocol version {version} since it started (R-WIRE-6)")]
     VersionUnsupported { node: NodeName, version: u8 },
-    #[error("an entry of protocol version {version} is not allowed while {current} is in use (R-WIRE-6)")]
-    VersionNotInUse { version: u8, current: u8 },
     #[error("failure {index} of the {action} of {resource} on {node} is not the newest, or does not expire (R-TAKE-8)")]
     FailureNotExpirable { resource: ResourceId, node: NodeName, action: OpAction, index: u64 },
     #[error("the attribute update from {node} is empty or outdated (R-LEDGER-9)")]
@@ -100,8 +98,6 @@ pub enum Rejection {
     ConcurrentChange,
     #[error("the move of {group} has already ended or was replaced (R-TAKE-15)")]
     PlacementReplaced { group: GroupId },
-    #[error("resources.crm has {bytes} bytes, too many for the cluster state (R-LEDGER-1)")]
-    FileTooLarge { bytes: usize },
     #[error("a batch inside a batch (R-LEDGER-1)")]
     NestedBatch,
 }

@@ -5,7 +5,7 @@ use alloc::string::{String, ToString};
 use hearth_types::{AssignmentId, NodeName, OnStopFail, OpAction, ResourceId};
 
 use crate::state::{Failure, MemberState, ResourceState};
-use crate::{Capability, ClusterState, Rejection, Report, ReportKind};
+use crate::{ClusterState, Rejection, Report, ReportKind};
 
 /// The maximum length of a stored agent message, which keeps the cluster state small.
 const MAX_MESSAGE_BYTES: usize = 512;
@@ -104,11 +104,7 @@ impl ClusterState {
     fn release_replaced_objects(&mut self, resource: &ResourceId, node: &NodeName) {
         let was_stale = self.states.get(&(resource.clone(), node.clone())) == Some(&ResourceState::Stale);
         let is_only_here = self.active_nodes(resource).all(|active| active == node);
-        if self.supports(Capability::Verification)
-            && was_stale
-            && is_only_here
-            && self.model.resource(resource).is_some()
-        {
+        if self.has_rules_of(7) && was_stale && is_only_here && self.model.resource(resource).is_some() {
             self.orphaned_resources.remove(resource);
         }
     }

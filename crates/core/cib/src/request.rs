@@ -71,13 +71,13 @@ impl<'a> RequestLabel<'a> {
 pub enum RequestKind<'a> {
     /// `hearth move`.
     Move,
-    /// `hearth takeover`.
+    /// `hb_takeover`.
     Takeover,
-    /// `hearth standby`.
+    /// `hb_standby`.
     Standby,
     /// `hearth failback`.
     Failback,
-    /// `hearth release`. Its entry is a failback without groups, which daemons of every version can read.
+    /// `hearth clear NODE`. Its entry is a failback without groups.
     Release {
         /// The node whose quarantine ends.
         node: &'a str,

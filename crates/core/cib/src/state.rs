@@ -134,7 +134,7 @@ pub struct Failure {
     pub message: String,
     /// The index of the entry that recorded the newest failure.
     pub index: Index,
-    /// The [`crate::Report::wall_ms`] of the newest failure, or `None` if an older daemon reported or relayed it.
+    /// The [`crate::Report::wall_ms`] of the newest failure, or `None` if its report has no time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wall_ms: Option<u64>,
 }
@@ -254,14 +254,13 @@ pub struct ClusterState {
     pub requests: BTreeMap<NodeName, (Incarnation, u64)>,
     /// The latest change, for display.
     pub last_change: Option<LastChange>,
-    /// The wire version in use (R-WIRE-6). A stored state without this field has the oldest version, which is therefore
-    /// omitted.
-    #[serde(default = "oldest_wire_version", skip_serializing_if = "is_oldest_wire_version")]
+    /// The wire version in use (R-WIRE-6). A stored state without this field has the oldest version.
+    #[serde(default = "oldest_wire_version")]
     pub wire_version: u8,
     /// The maintenance mode of the cluster, its nodes and its groups (R-TAKE-10).
     #[serde(default, skip_serializing_if = "MaintenanceState::is_empty")]
     pub maintenance: MaintenanceState,
-    /// The text of resources.crm, as it was last changed for all nodes at once (R-JOIN-4).
+    /// The text of the last [`crate::Entry::Rewrite`] in a stored log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "written")]
     pub crm_file: Option<crate::CrmFile>,
@@ -272,8 +271,7 @@ pub struct ClusterState {
     /// The overrides that operators have set.
     #[serde(default, skip_serializing_if = "crate::Overrides::is_empty")]
     pub overrides: crate::Overrides,
-    /// The constraints, orders and operations that belong to `model`. It is `None` before wire version 6, and if only
-    /// haresources is used.
+    /// The constraints, orders and operations that belong to `model`. It is `None` if only haresources is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub graph: Option<hearth_crm::AgreedGraph>,
     /// Each node's forecast for those of its instances that are ordered with instances on other nodes.
@@ -309,7 +307,7 @@ impl ClusterState {
             attributes: crate::Attributes::default(),
             requests: BTreeMap::new(),
             last_change: None,
-            wire_version: OLDEST_WIRE_VERSION,
+            wire_version: hearth_types::BASELINE_WIRE_VERSION,
             maintenance: MaintenanceState::default(),
             crm_file: None,
             group_limits: Table::new(),
@@ -411,10 +409,4 @@ impl ClusterState {
 /// Returns the wire version of a stored state that names none.
 fn oldest_wire_version() -> u8 {
     OLDEST_WIRE_VERSION
-}
-
-/// Returns true if the wire version is the default, which is not serialised.
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference to the field")]
-fn is_oldest_wire_version(version: &u8) -> bool {
-    *version == OLDEST_WIRE_VERSION
 }

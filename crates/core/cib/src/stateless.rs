@@ -3,7 +3,7 @@
 
 use hearth_types::{MultipleActive, NodeName, ResourceId, ResourceSpec};
 
-use crate::{Capability, ClusterState, MemberState};
+use crate::{ClusterState, MemberState};
 
 impl ClusterState {
     /// Returns true if `node` is lost and the resource is stateless, so that nothing has to wait for its stop there.
@@ -17,10 +17,9 @@ impl ClusterState {
         self.active_nodes(resource).filter(|node| !self.is_stateless_on_lost_node(resource, node))
     }
 
-    /// Returns true if [`ClusterState::apply`] must wait for the resource to stop on `node`. Before
-    /// [`Capability::Stateless`] that is always the case, to match older daemons.
+    /// Returns true if [`ClusterState::apply`] must wait for the resource to stop on `node`.
     pub fn awaits_stop(&self, resource: &ResourceId, node: &NodeName) -> bool {
-        !self.supports(Capability::Stateless) || !self.is_stateless_on_lost_node(resource, node)
+        !self.has_rules_of(7) || !self.is_stateless_on_lost_node(resource, node)
     }
 
     /// Returns true if the resource has stopped on every node whose stop must be awaited.
@@ -38,7 +37,7 @@ impl ClusterState {
 
     /// Completes the restarts that were waiting only for stops on lost nodes.
     pub(crate) fn complete_abandoned_restarts(&mut self) {
-        if self.supports(Capability::Stateless) {
+        if self.has_rules_of(7) {
             self.overrides.restarting.clone().iter().for_each(|resource| self.complete_restart(resource));
         }
     }

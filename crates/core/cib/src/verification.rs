@@ -9,7 +9,7 @@ use hearth_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Capability, ClusterState, Failure, IndexedModel, Rejection};
+use crate::{ClusterState, Failure, IndexedModel, Rejection};
 
 /// The configuration that a revert restores.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,7 +93,6 @@ impl ClusterState {
 
     /// Begins to verify the change that the same batch has committed.
     pub(crate) fn begin_verification(&mut self, fallback: &RevertTarget) -> Result<(), Rejection> {
-        self.require(Capability::Verification)?;
         if matches!(fallback, RevertTarget::BeforeVersion { number, id } if self.version_before(*number, *id).is_none())
         {
             return Ok(());
@@ -113,8 +112,7 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Makes a verification that has just begun also watch the groups of the one that it replaces. Older daemons do not. That is safe,
-    /// because the groups affect only what a DC proposes.
+    /// Makes a verification that has just begun also watch the groups of the one that it replaces.
     pub(crate) fn inherit_watched_groups(&mut self, before: &ClusterState) {
         let Some(old) = &before.versions.verification else { return };
         if let Some(new) = self.versions.verification.as_mut().filter(|new| new.began_at_index != old.began_at_index) {
@@ -131,7 +129,6 @@ impl ClusterState {
         revert_reason: Option<&str>,
         wall_ms: u64,
     ) -> Result<(), Rejection> {
-        self.require(Capability::Verification)?;
         let Some(mut verification) = self.versions.verification.take_if(|current| current.began_at_index == began)
         else {
             return Ok(());
@@ -152,10 +149,8 @@ impl ClusterState {
                 };
                 self.commit_version(&revert)?;
             }
-            RevertTarget::Text { digest, text } => {
-                let Some(current) = self.crm_file.as_ref().map(|written| written.digest) else { return Ok(()) };
-                self.rewrite_crm_file(current, digest, &text)?;
-            }
+            RevertTarget::Text { digest, text } if self.revert_crm_file(digest, &text) => {}
+            RevertTarget::Text { .. } => return Ok(()),
         }
 
         self.versions.verification = Some(ChangeVerification { stage: VerificationStage::Reverting, ..verification });

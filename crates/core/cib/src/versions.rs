@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use hearth_types::{ConfigVersion, Index, NodeName};
 use serde::{Deserialize, Serialize};
 
-use crate::{Capability, ChangeKind, ChangeVerification, ClusterState, Rejection};
+use crate::{ChangeKind, ChangeVerification, ClusterState, Rejection};
 
 /// The number of versions that are kept.
 pub const MAX_VERSIONS_KEPT: usize = 32;
@@ -72,10 +72,7 @@ impl Versions {
 impl ClusterState {
     /// Returns the version whose files a node should have.
     pub fn version_to_install(&self, node: &NodeName) -> Option<&ConfigVersion> {
-        // In older wire versions, a saved version overwrites `base` and `nodes`.
-        let candidates = if !self.supports(Capability::Verification) { 1 } else { MAX_VERSIONS_KEPT };
-        let mut newest_first = self.versions.history.iter().rev().take(candidates);
-        newest_first.find(|version| version.kind.is_installed()).filter(|_| self.versions.nodes.contains(node))
+        self.versions.latest_installed().filter(|_| self.versions.nodes.contains(node))
     }
 
     pub(crate) fn next_version_number(&self) -> u64 {
@@ -87,8 +84,7 @@ impl ClusterState {
     /// A version that does not have the next number has lost a race with another one. It is ignored instead of
     /// rejected, so that its request is still recorded as finished.
     pub(crate) fn commit_version(&mut self, version: &ConfigVersion) -> Result<(), Rejection> {
-        self.require(Capability::History)?;
-        let can_verify = self.supports(Capability::Verification);
+        let can_verify = self.has_rules_of(7);
         if version.number != self.next_version_number() {
             return Ok(());
         }
@@ -112,11 +108,11 @@ impl ClusterState {
 
     /// Remembers the resource configuration that `digest` is about to replace.
     pub(crate) fn remember_replaced_digest(&mut self, digest: u64) {
-        if !self.supports(Capability::History) || digest == self.digest {
+        if !self.has_rules_of(6) || digest == self.digest {
             return;
         }
 
-        if self.supports(Capability::Verification) {
+        if self.has_rules_of(7) {
             self.versions.base_digest = 0;
         }
         let replaced = &mut self.versions.replaced_digests;

@@ -1,29 +1,11 @@
 //! The wire version in use, which is raised when every node supports the next one and is never lowered (R-WIRE-6).
 
-use hearth_types::{MembershipGeneration, NodeName, PermitKind};
+use hearth_types::{MembershipGeneration, NodeName};
 
 use crate::state::MemberState;
-use crate::{Capability, ChangeKind, ClusterState, Rejection, VersionSupport};
+use crate::{ChangeKind, ClusterState, Rejection, VersionSupport};
 
 impl ClusterState {
-    /// Rejects an entry that needs a newer wire version than the one in use. An older daemon could not read its own log
-    /// otherwise (R-WIRE-6).
-    pub(crate) fn require_wire_version(&self, version: u8) -> Result<(), Rejection> {
-        if self.wire_version < version {
-            return Err(Rejection::VersionNotInUse { version, current: self.wire_version });
-        }
-        Ok(())
-    }
-
-    /// Rejects a permit that is newer than the wire version in use.
-    pub(crate) fn check_permit_supported(&self, permit: PermitKind) -> Result<(), Rejection> {
-        match permit {
-            PermitKind::Unfenced | PermitKind::Tiebreaker | PermitKind::Resigned => Ok(()),
-            PermitKind::Fenced => self.require(Capability::Fencing),
-            PermitKind::Watchdog => self.require(Capability::Watchdog),
-        }
-    }
-
     /// Raises the wire version by one, if every node is a member and its admitted incarnation has reported support for
     /// it.
     ///
@@ -56,7 +38,7 @@ impl ClusterState {
     }
 
     /// Returns the nodes that must support a new protocol version: all of them, or the only one that has ever been a member.
-    pub fn nodes_deciding_version(&self) -> impl Iterator<Item = (&NodeName, &crate::NodeState)> {
+    fn nodes_deciding_version(&self) -> impl Iterator<Item = (&NodeName, &crate::NodeState)> {
         let has_joined = |node: &crate::NodeState| node.generation != MembershipGeneration::default();
         let is_alone = self.voters.len() == 1 && self.nodes.values().filter(|node| has_joined(node)).count() == 1;
         self.nodes.iter().filter(move |(_, node)| !is_alone || has_joined(node))

@@ -123,12 +123,6 @@ pub enum Input {
         /// The address resources.
         resources: Vec<ResourceId>,
     },
-    /// An address probe was sent for a single virtual IP. Found only in older recordings.
-    #[serde(rename = "WireAsked")]
-    AddressProbeSent {
-        /// The address resource.
-        resource: ResourceId,
-    },
     /// Another host has replied to an address probe in a way that shows that it is alive and has the address
     /// (R-TAKE-18).
     #[serde(rename = "WireAnswered")]
@@ -230,16 +224,6 @@ pub enum Input {
     },
     /// The configuration files were reloaded and are valid.
     Reconfigured(Box<hearth_config::Config>),
-    /// The result of an [`Output::ChangeNodeList`], which either changed the node list in ha.cf or only checked that it
-    /// could.
-    #[serde(rename = "ListChanged")]
-    NodeListChanged {
-        /// The id from the output.
-        id: u64,
-        /// The digest of ha.cf with the change applied, or an error message for the operator. If the driver has changed
-        /// the files, it reports the new configuration before this input.
-        result: Result<u64, String>,
-    },
     /// The deadline from [`crate::Controller::next_deadline`] has expired.
     Deadline,
     /// The service manager or the system has requested a clean shutdown.
@@ -289,9 +273,6 @@ pub enum Input {
         /// The sequence number of the last repetition.
         sequence: u64,
     },
-    /// A batch of idle heartbeats. Found only in recordings of an older release; causes no output.
-    #[serde(rename = "Pulsed")]
-    IdleBatch(crate::HeartbeatBatch),
     /// A valid configuration was installed. Unlike [`Input::Reconfigured`], this input specifies whether its resources
     /// replace those of the cluster.
     Installed {

@@ -173,25 +173,6 @@ pub enum Output {
         /// The end of the lease.
         until: Timestamp,
     },
-    /// Change the node list in ha.cf and reload the configuration, or only check whether that would succeed.
-    /// [`Input::NodeListChanged`] always follows.
-    #[serde(rename = "ChangeList")]
-    ChangeNodeList {
-        /// The id that the result will carry.
-        id: u64,
-        /// The change of the node list.
-        change: hearth_config::NodeListChange,
-        /// True to make the change, false to only check it.
-        commit: bool,
-    },
-    /// Replace resources.crm, keeping the fence devices that it currently defines, and reload the configuration. A
-    /// failure is reported as [`Input::NodeListChanged`].
-    WriteResources {
-        /// The id that a failure will carry.
-        id: u64,
-        /// The text without fence devices.
-        text: String,
-    },
     /// Reply to a request.
     Reply {
         /// The token of the request.

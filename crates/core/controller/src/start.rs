@@ -2,7 +2,6 @@
 
 use crate::Severity;
 use crate::admin::node_list::NodeListChanges;
-use crate::admin::old_protocol::RewriteState;
 use crate::agreement::Agreement;
 use crate::cluster::node_list::founding_nodes;
 use crate::cluster::replica::Replica;
@@ -63,6 +62,9 @@ pub enum StartError {
     /// The state file cannot be parsed or used. It is not overwritten.
     #[error(transparent)]
     State(#[from] RestoreError),
+    /// The stored state has this protocol version, which is above the newest that the daemon supports (R-WIRE-6).
+    #[error("it has protocol version {0}, which this hearthd does not support; install the newer release again")]
+    NewerVersion(u8),
 }
 
 /// The kind of timer that causes a deadline.
@@ -102,7 +104,7 @@ fn report_start(cx: &mut Context<'_>, had_state: bool, is_alone: bool) {
 /// Creates a node from its configuration, its stored state and the previous daemon's note.
 ///
 /// # Errors
-/// Fails if the state file cannot be parsed or belongs to another node. Nothing is changed in that case.
+/// Fails if the state file cannot be parsed, belongs to another node, or has a newer protocol version. Nothing is changed in that case.
 pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
     let digest = hearth_config::config_digests(&start.config);
     let (written_ago, adopt) = (start.written_ago, start.adopt);
@@ -121,6 +123,10 @@ pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
     } = start;
     let params = log_params(&config, digest.0, fresh_identity, seed);
     let replica = Replica::restore(params, state.as_deref(), &log)?;
+    let stored_version = replica.cluster_state().map(|state| state.wire_version).max(replica.retained_wire_version());
+    if let Some(version) = stored_version.filter(|version| *version > config.cluster.wire_version) {
+        return Err(StartError::NewerVersion(version));
+    }
     let boot_note: BootNote = boot_note_json.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
 
     // A sole voter resumes by itself only if it has had no contact with the peer since it began to run alone (R-MEM-8).
@@ -157,7 +163,6 @@ pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
     // The state that was read from disk is already durable.
     cluster.note_revocations(now);
     cluster.update_generations();
-    lease.abandon_unsupported_epoch(&mut cluster, &mut resources);
     report_start(
         &mut Context::new(&cluster, &mut fx, now),
         had_state,
@@ -180,7 +185,6 @@ pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
         lease,
         epoch: EpochState::default(),
         node_changes: NodeListChanges::default(),
-        rewriting: RewriteState::default(),
         installer: crate::admin::versions::VersionInstaller::default(),
         verifier: None,
         merger: crate::admin::merge::MergeState::default(),

@@ -87,7 +87,7 @@ impl ChangeVerifier {
 
         timers.next_check_at = now + EVALUATION_INTERVAL;
         // A version that repeats the running resources causes no entry that would advance the stage.
-        let is_repetition = state.crm_file.is_none() && installer.is_in_effect(view.cluster, state);
+        let is_repetition = installer.is_in_effect(view.cluster, state);
         let is_in_effect = match stage {
             VerificationStage::Installing => is_repetition,
             VerificationStage::InEffect => true,

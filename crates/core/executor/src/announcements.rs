@@ -13,7 +13,7 @@
 use alloc::format;
 
 use hearth_actions::BlockerKind;
-use hearth_cib::{ActionForecast, Capability, ClusterState, ReportKind, ResourceState};
+use hearth_cib::{ActionForecast, ClusterState, ReportKind, ResourceState};
 use hearth_model::graph::{Action, Management, Vertex};
 use hearth_types::{OpAction, ResourceId};
 
@@ -23,7 +23,7 @@ use crate::local::{DirtyReason, LocalResource, ResourcePhase};
 use crate::order::OrderBlocker;
 
 impl Executor {
-    /// Returns true if a resource is being restarted in place, and the cluster's wire version supports reporting that. Other nodes
+    /// Returns true if a resource is being restarted in place. Other nodes
     /// need the report to stop dependents, to verify a changed definition, and to show that the resource is not running.
     pub(crate) fn is_restarting(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> bool {
         let (id, intent) = (&resource.spec.id, evaluation.intent(&resource.spec.id));
@@ -40,9 +40,7 @@ impl Executor {
             ResourcePhase::Unknown | ResourcePhase::Missing | ResourcePhase::Dirty(_) => false,
         };
 
-        is_restarting
-            && self.is_assigned_here(id)
-            && self.cluster_state.as_ref().is_some_and(|state| state.supports(Capability::Overrides))
+        is_restarting && self.is_assigned_here(id) && self.cluster_state.is_some()
     }
 
     /// Returns true if a resource is being restarted in place and may have a mandatory dependent on another node.
@@ -66,7 +64,6 @@ impl Executor {
     /// it here again before the stop has ended, and would then start its dependents.
     pub(crate) fn should_report_stop(&self, state: &ClusterState, resource: &LocalResource) -> bool {
         resource.is_running_action(OpAction::Stop)
-            && state.supports(Capability::StopReports)
             && state.active_flag(&resource.spec.id, &self.local).is_some()
             && self.graph.edges(&resource.spec).is_some_and(|edges| edges.is_awaited_remotely || edges.is_observed)
     }
@@ -96,8 +93,7 @@ impl Executor {
         action: Action,
         evaluation: &ResourceEvaluation,
     ) -> Option<OrderBlocker> {
-        let can_announce = self.cluster_state.as_ref().is_some_and(|state| state.supports(Capability::Overrides));
-        if !can_announce || self.peers.as_ref().is_some_and(|peers| peers.is_empty()) {
+        if self.cluster_state.is_none() || self.peers.as_ref().is_some_and(|peers| peers.is_empty()) {
             return None;
         }
 
@@ -139,7 +135,7 @@ impl Executor {
             let Some((resource, state)) = self.resources.get(id).zip(self.cluster_state.as_ref()) else { continue };
             let is_observed = self.is_observed(resource) || self.is_stalled_before_start(resource);
             let agreed = state.action_forecast(id, &self.local);
-            let is_reported = state.supports(Capability::Overrides) && state.active_flag(id, &self.local).is_some();
+            let is_reported = state.active_flag(id, &self.local).is_some();
             if !is_reported || (!is_observed && agreed.is_none()) || resource.state == ResourcePhase::Unknown {
                 continue;
             }
@@ -182,11 +178,7 @@ impl Executor {
             {
                 Some(ActionForecast::MayRestart)
             }
-            ResourceIntent::HandsOff
-                if self.migration_role(id).is_some() || (self.context.awaits_files && !resource.in_model) =>
-            {
-                None
-            }
+            ResourceIntent::HandsOff if self.migration_role(id).is_some() => None,
             ResourceIntent::HandsOff => Some(ActionForecast::Stalled),
             _ if resource.is_stalled => Some(ActionForecast::Stalled),
             ResourceIntent::Run if resource.is_active() && (evaluation.must_stop(id) || resource.needs_monitor) => {

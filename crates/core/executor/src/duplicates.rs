@@ -1,7 +1,7 @@
 //! Reports instances that Hearth did not start, so that the cluster can apply `multiple-active`.
 
 use core::time::Duration;
-use hearth_cib::{Capability, ReportKind};
+use hearth_cib::ReportKind;
 use hearth_types::{MultipleActive, ResourceId, Timestamp};
 
 use crate::Executor;
@@ -46,15 +46,13 @@ impl Executor {
 
         is_undecided
             && self.multiple_active_policy(id) == MultipleActive::Block
-            && state.supports(Capability::Overrides)
             && resource.state == ResourcePhase::Running
             && resource.can_be_left_untouched()
             && !self.stop_everything
             && !self.context.is_releasing
     }
 
-    /// Reports an unexpected instance, as soon as this node is a member and the cluster's wire version supports the
-    /// report.
+    /// Reports an unexpected instance, as soon as this node is a member.
     pub(crate) fn report_unexpected_instance(&mut self, now: Timestamp, id: &ResourceId) {
         let Some((resource, state)) = self.resources.get(id).zip(self.cluster_state.as_ref()) else { return };
         let Some(sighting) = resource.unexpected_instance else { return };
@@ -73,9 +71,6 @@ impl Executor {
             UnexpectedInstance::Found(_) if !is_member => Some(sighting),
             UnexpectedInstance::Found(_) if self.is_assigned_here(id) || (!resource.is_active() && is_outdated()) => {
                 None
-            }
-            UnexpectedInstance::Found(_) if !state.supports(Capability::Overrides) => {
-                resource.is_active().then_some(sighting)
             }
             UnexpectedInstance::Found(_) => {
                 let report = ReportKind::Unexpected { response: self.multiple_active_policy(id) };

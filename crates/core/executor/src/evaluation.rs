@@ -84,7 +84,7 @@ impl Executor {
     /// Returns true if a changed definition can be applied now. A resource is not stopped for a restart while it would
     /// not be allowed to start again.
     pub(crate) fn can_apply_changes(&self) -> bool {
-        self.permissions.may_start && !self.context.awaits_files
+        self.permissions.may_start
     }
 
     /// Evaluates the resources in `changed`, and those whose pending actions they affect.

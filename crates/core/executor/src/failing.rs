@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_cib::{Capability, ClusterState, ReportKind};
+use hearth_cib::{ClusterState, ReportKind};
 use hearth_types::{FailurePolicy, OnFail, OpAction, ResourceId, Timestamp};
 
 use crate::local::{LocalResource, RunningOp};
@@ -72,10 +72,10 @@ impl Executor {
         })
     }
 
-    /// Reports a failed start or stop without releasing the resource's assignment. Returns false if the wire version
-    /// does not support this report, or if the report queue is full.
+    /// Reports a failed start or stop without releasing the resource's assignment. Returns false if there is no
+    /// cluster state, or if the report queue is full.
     pub(crate) fn report_failure(&mut self, op: &RunningOp, code: Option<i32>, message: String) -> bool {
-        self.cluster_state.as_ref().is_some_and(|state| state.supports(Capability::Overrides))
+        self.cluster_state.is_some()
             && self.outbox.push(
                 &op.spec.id,
                 op.applied_index,
@@ -107,8 +107,7 @@ impl Executor {
             let UnclearedFailure { is_start, code, message } = failure;
             let report = match is_start {
                 false => ReportKind::MonitorFailed { code, message },
-                true if state.supports(Capability::Overrides) => ReportKind::ActionFailed { action, code, message },
-                true => continue,
+                true => ReportKind::ActionFailed { action, code, message },
             };
             if self.failure_policy.failure_response(&id, action).needs_operator() {
                 self.outbox.push(&id, known_index, report);

@@ -245,9 +245,7 @@ impl Executor {
                 && node.eq_ignoring_reports(old_node)
                 && state.attribute(name, MAINTENANCE_ATTRIBUTE) == old.attribute(name, MAINTENANCE_ATTRIBUTE)
         };
-        if !self.graph.is_empty()
-            && (state.wire_version != old.wire_version || !state.nodes.iter().zip(&old.nodes).all(is_same_node))
-        {
+        if !self.graph.is_empty() && !state.nodes.iter().zip(&old.nodes).all(is_same_node) {
             self.index.mark_remote_instances_dirty();
         }
 

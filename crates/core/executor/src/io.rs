@@ -63,9 +63,6 @@ pub struct NodeContext {
     /// True if the node is shutting down or is not a member. It then stops resources that are not assigned to it, even
     /// unmanaged ones.
     pub is_releasing: bool,
-    /// True while a new resources.crm is being written. Definition changes are not applied until then, because the file
-    /// may change the order or the management modes.
-    pub awaits_files: bool,
     /// True if the node has started in maintenance mode without stored state, and is not a member yet. Services that it
     /// finds running are left running.
     #[serde(default)]

@@ -114,11 +114,7 @@ impl Executor {
     /// Returns true if the configuration marks the resource as unmanaged or in maintenance. An action that has already
     /// begun is completed first.
     pub(crate) fn is_unmanaged(&self, resource: &LocalResource, is_assigned: bool) -> bool {
-        // Leave a removed resource alone while new configuration files are expected. They may put it in maintenance, or
-        // define its stop order.
-        let is_excluded_from_management =
-            self.management_mode(resource) != Management::Managed || (self.context.awaits_files && !resource.in_model);
-        if !is_excluded_from_management
+        if self.management_mode(resource) == Management::Managed
             || self.stop_everything
             || resource.is_changing_state()
             || self.migration_role(&resource.spec.id).is_some()

@@ -9,7 +9,7 @@ use hearth_actions::{
     ActionGraph, Blocker, BlockerKind, Control, Definitions, Instance, Phase, Presence, RemovedResource, Replacement,
     StopCause,
 };
-use hearth_cib::{Capability, ClusterState, ResourceState};
+use hearth_cib::{ClusterState, ResourceState};
 use hearth_model::graph::{Action, Management};
 use hearth_types::{GroupId, NodeName, OpAction, ResourceId, ResourceSpec};
 
@@ -145,8 +145,6 @@ impl Executor {
         match intent {
             ResourceIntent::Stop if resource.restarting && phase == Phase::Stopped => Some(StopCause::Failure),
             ResourceIntent::Stop => Some(StopCause::Placement),
-            // A removed resource normally stops once the new files have arrived, and its predecessors must wait for that.
-            ResourceIntent::HandsOff if self.context.awaits_files && !resource.in_model => Some(StopCause::Undecided),
             ResourceIntent::HandsOff => {
                 let is_stopped_by_hand =
                     phase == Phase::Stopped && self.management_mode(resource) == Management::Unmanaged;
@@ -171,7 +169,6 @@ impl Executor {
     fn remote_instance(&self, state: &ClusterState, spec: &ResourceSpec, node: &NodeName) -> Instance {
         let presence = match self.is_peer_responsive(node) {
             false => Presence::Silent,
-            true if !state.supports(Capability::Overrides) => Presence::Uncoordinated,
             true if self.intentions.leaving.contains(node) => Presence::Leaving,
             true => Presence::Online,
         };

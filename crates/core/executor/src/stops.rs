@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_cib::{Capability, ReportKind};
+use hearth_cib::ReportKind;
 use hearth_types::{
     AssignmentId, FailureScope, OnFail, OnStopFail, OpAction, OpOutcome, OpResult, ResourceId, Timestamp,
 };
@@ -41,7 +41,7 @@ impl Executor {
                     Some(id),
                     &format!("stopped by force in {elapsed_ms} ms: {remark}"),
                 );
-                if self.cluster_state.as_ref().is_some_and(|state| state.supports(Capability::FailureExpiry)) {
+                if self.cluster_state.is_some() {
                     self.outbox.push(id, op.applied_index, ReportKind::StopForced { message: remark.clone() });
                 }
             }

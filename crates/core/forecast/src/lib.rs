@@ -23,7 +23,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use alloc::{format, vec};
 use hearth_api::LossView;
-use hearth_cib::{Capability, ClusterState};
+use hearth_cib::ClusterState;
 use hearth_config::ClusterConfig;
 use hearth_scheduler::reason::render_condition;
 use hearth_scheduler::{Destination, DestinationBlocker, LiveView, destinations};
@@ -148,8 +148,7 @@ impl ForecastInputs<'_> {
     /// Returns true if a failed start keeps a group off a node, and would be retried once the group runs nowhere.
     fn would_retry_start(&self, group: &GroupSpec, node: &NodeName) -> bool {
         let (state, policy) = (self.cluster_state, &self.view.model.failure_policy);
-        state.supports(Capability::FailureExpiry)
-            && state.is_admitted(node)
+        state.is_admitted(node)
             && !state.overrides.standby.contains_key(node)
             && group.resources.iter().any(|member| state.is_banned_by_failed_start(policy, &member.id, node))
             && group.resources.iter().all(|member| state.blocking_failure(policy, &member.id, node).is_none())

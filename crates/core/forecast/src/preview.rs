@@ -12,13 +12,12 @@ use hearth_model::CompiledModel;
 use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
 use hearth_scheduler::score::UnitExplanation;
 use hearth_scheduler::{Destination, LiveView, destinations, explain_scores};
-use hearth_types::{EpochName, GroupId, GroupSpec, NEWEST_WIRE_VERSION, NodeIdentity, NodeName, ResourceModel};
+use hearth_types::{EpochName, GroupId, GroupSpec, NodeIdentity, NodeName, ResourceModel};
 
 /// Returns the state of a fictitious cluster that no node has joined yet.
 pub(crate) fn new_cluster_state(nodes: &[NodeName], voters: Vec<Voter>, model: ResourceModel) -> ClusterState {
     let founder = nodes.first().cloned().unwrap_or_else(|| NodeName::new("nobody"));
     let mut state = ClusterState::new(EpochName { number: 1, founder, nonce: 0 }, voters);
-    state.wire_version = NEWEST_WIRE_VERSION;
     try_apply(&mut state, &Entry::Configure { model, digest: 0, nodes: nodes.to_vec() });
     state
 }

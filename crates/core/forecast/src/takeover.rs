@@ -10,7 +10,7 @@ use hearth_fencer::{
     BlockedResources, ClusterSize, DiskLock, HostProbe, LocalFault, PeerEvidence, PingResult, TakeoverDecision,
     TakeoverPolicy, TakeoverSituation, WaitReason, decide_takeover, releases_data,
 };
-use hearth_types::{NEWEST_WIRE_VERSION, NodeName, PermitKind, ResourceId, Timestamp};
+use hearth_types::{NodeName, PermitKind, ResourceId, Timestamp};
 
 /// A timestamp by which every timeout of the takeover decision has passed.
 const AFTER_TIMEOUTS: Timestamp = Timestamp(1);
@@ -57,14 +57,11 @@ pub(crate) fn state_after_confirm_off(state: &ClusterState, node: &NodeName) -> 
     let (mut after, generation) = (state.clone(), state.nodes[node].generation);
     try_apply(&mut after, &Entry::Lost { node: node.clone(), generation });
 
-    // Apply the entry under the newest protocol version. Older versions have the same effect through other entries.
-    after.wire_version = NEWEST_WIRE_VERSION;
     let up_to_index = after.applied;
     try_apply(
         &mut after,
         &Entry::Fenced { node: node.clone(), generation, confirmation: "".into(), up_to_index, request: None },
     );
-    after.wire_version = state.wire_version;
 
     // The last node that is left does not wait for its link to settle (R-MEM-7).
     let is_settling = |name: &NodeName| state.attribute(name, hearth_scheduler::SETTLING_ATTRIBUTE).is_some();
@@ -131,8 +128,6 @@ impl ForecastInputs<'_> {
 
         let mut after = self.cluster_state.clone();
         after.voters.retain(|voter| voter.name != *lost);
-        // The stored name of a permit depends on the version, but its effect does not.
-        after.wire_version = NEWEST_WIRE_VERSION;
         let kept = if releases_data(policy, kind, false) { [].into() } else { after.data_users_on(lost) };
         let (node_silent, keeps_data) = (blocked_resources.is_none(), !kept.is_empty());
         try_apply(&mut after, &Entry::Forced { node: lost.clone(), permit: kind, node_silent, kept });

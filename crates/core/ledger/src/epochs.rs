@@ -155,9 +155,8 @@ impl ReplicatedLog {
         self.cluster_state.is_none()
     }
 
-    /// Abandons the current epoch. This is needed if the epoch was superseded, lost the comparison with a diverged
-    /// epoch, or uses a wire version that this daemon does not support. The operators' changes are retained
-    /// (R-LEDGER-10).
+    /// Abandons the current epoch. This is needed if the epoch was superseded, or lost the comparison with a diverged
+    /// epoch. The operators' changes are retained (R-LEDGER-10).
     ///
     /// The node then has no epoch until it joins a different one. It must not return to the abandoned epoch, because it
     /// would vote there without the entries that it had accepted (R-LEDGER-3).

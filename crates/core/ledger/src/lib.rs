@@ -39,7 +39,7 @@ mod write_counters;
 pub use durable::{RestoreError, apply_journal};
 pub use lazy_text::LazyText;
 pub use learners::is_learner_of;
-pub use merge::{LocalFiles, MergePlan, NeedsWireVersion};
+pub use merge::{LocalFiles, MergePlan};
 pub use message::{DivergenceOffer, JoinRequest, LogMessage};
 pub use notes::{Deadtimes, Note, ReleasedAssignments};
 pub use replicated_log::{EpochRelation, LogOutput, LogParams, ReplicatedLog};

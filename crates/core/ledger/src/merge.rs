@@ -3,7 +3,7 @@
 
 use crate::ReplicatedLog;
 use crate::retained::{AbandonedConfig, ChangeStamp, ChangeStamps};
-use hearth_cib::{Author, Capability, ClusterState, Entry, MAX_ANCESTORS, PersistentCommand, Rejection, RequestId};
+use hearth_cib::{Author, ClusterState, Entry, MAX_ANCESTORS, PersistentCommand, RequestId};
 use hearth_types::{ConfigVersion, VersionKind};
 use serde::{Deserialize, Serialize};
 
@@ -36,10 +36,6 @@ pub struct MergePlan {
     pub has_conflict: bool,
 }
 
-/// The error for a merge that needs a higher wire version than the cluster uses. It holds the required version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NeedsWireVersion(pub u8);
-
 struct MergePlanner<'a> {
     log: &'a ReplicatedLog,
     peer_stamps: &'a [&'a ChangeStamps],
@@ -55,17 +51,14 @@ struct MergePlanner<'a> {
 impl ReplicatedLog {
     /// Plans the merge of the abandoned epoch into the current one. This node must be a member. `peers` holds the
     /// change stamps that the other nodes have reported.
-    ///
-    /// # Errors
-    /// An entry cannot be decided before the wire version has been raised.
     pub fn plan_merge(
         &self,
         peer_stamps: &[&ChangeStamps],
         files: &LocalFiles,
         next_request_id: &mut dyn FnMut() -> RequestId,
-    ) -> Result<MergePlan, NeedsWireVersion> {
+    ) -> MergePlan {
         let (Some(state), Some(abandoned)) = (self.cluster_state.clone(), &self.retained.abandoned) else {
-            return Ok(MergePlan::default());
+            return MergePlan::default();
         };
         // The list of ancestors is limited. If it is full, the common ancestor may have been dropped from it, so the
         // epochs may still be related.
@@ -80,9 +73,9 @@ impl ReplicatedLog {
             merge: MergePlan::default(),
         };
         // The configuration comes first, because a command may name a resource that it adds.
-        planner.merge_configuration(abandoned, files)?;
-        planner.merge_commands()?;
-        Ok(planner.merge)
+        planner.merge_configuration(abandoned, files);
+        planner.merge_commands();
+        planner.merge
     }
 }
 
@@ -102,25 +95,24 @@ impl MergePlanner<'_> {
     }
 
     /// Adds an entry to the merge plan. Returns false if the cluster state rejects the entry.
-    fn add_entry(&mut self, entry: Entry) -> Result<bool, NeedsWireVersion> {
-        match self.cluster_state.apply(self.cluster_state.applied.next(), &entry) {
-            Ok(()) => self.merge.entries.extend_from_slice(entry.flatten_batch()),
-            Err(Rejection::VersionNotInUse { version, .. }) => return Err(NeedsWireVersion(version)),
-            Err(_) => return Ok(false),
+    fn add_entry(&mut self, entry: Entry) -> bool {
+        let is_accepted = self.cluster_state.apply(self.cluster_state.applied.next(), &entry).is_ok();
+        if is_accepted {
+            self.merge.entries.extend_from_slice(entry.flatten_batch());
         }
-        Ok(true)
+        is_accepted
     }
 
-    fn add_version(&mut self, version: ConfigVersion) -> Result<(), NeedsWireVersion> {
+    fn add_version(&mut self, version: ConfigVersion) {
         let number = self.cluster_state.versions.history.last().map_or(1, |latest| latest.number.saturating_add(1));
         let request = (self.next_request_id)();
-        self.add_entry(Entry::Version { request, version: ConfigVersion { number, ..version } }).map(drop)
+        self.add_entry(Entry::Version { request, version: ConfigVersion { number, ..version } });
     }
 
-    fn merge_configuration(&mut self, abandoned: &AbandonedConfig, files: &LocalFiles) -> Result<(), NeedsWireVersion> {
+    fn merge_configuration(&mut self, abandoned: &AbandonedConfig, files: &LocalFiles) {
         let is_changed_locally = self.is_after_divergence(self.log.retained.stamps.config_change_epoch);
         if !(is_changed_locally || self.is_unrelated) || abandoned.nodes != self.cluster_state.node_order {
-            return Ok(());
+            return;
         }
         let (digest, present) = (self.cluster_state.digest, self.cluster_state.versions.clone());
         let unknown = abandoned.versions.history.iter().rev().take_while(|version| !present.contains(version));
@@ -144,61 +136,32 @@ impl MergePlanner<'_> {
             if version.kind.is_installed() {
                 self.merge.restored_changes.push(format!("the configuration version \"{}\"", version.comment));
             }
-            self.add_version(version)?;
+            self.add_version(version);
         }
-        if abandoned.digest != digest && !self.restore_resources(abandoned, files)? {
+        // The resources can be restored only while this node's files still contain them.
+        if abandoned.digest != digest && !(files.digest == abandoned.digest && self.add_entry(files.entry.clone())) {
             self.merge.has_conflict = is_changed_locally && !has_new_files;
         } else if abandoned.digest != digest && !has_new_files {
             self.merge.restored_changes.push("the configuration of the resources".to_owned());
         }
-        Ok(())
-    }
-
-    /// Adds the entries that restore the resource configuration of the abandoned epoch. Returns false if this node's
-    /// files no longer contain that configuration, or if the cluster state rejects it.
-    fn restore_resources(&mut self, abandoned: &AbandonedConfig, files: &LocalFiles) -> Result<bool, NeedsWireVersion> {
-        if files.digest != abandoned.digest {
-            return Ok(false);
-        }
-        let agreed = self.cluster_state.graph.as_ref().map_or(0, |graph| graph.source().crm_digest);
-        let base_digest = self.cluster_state.crm_file.as_ref().map_or(agreed, |written| written.digest);
-        // The other nodes copy this text into their resources.crm.
-        if let Some(written) = abandoned.crm_file.as_ref().filter(|written| written.digest != base_digest) {
-            let (request, by) = ((self.next_request_id)(), self.fallback_author().by);
-            self.add_entry(Entry::Rewrite {
-                request,
-                base_digest,
-                digest: written.digest,
-                text: written.text.clone(),
-                by,
-            })?;
-        }
-        self.add_entry(files.entry.clone())
     }
 
     /// Adds configuration versions to the history without installing them. `in_force` is the version that the current
     /// epoch uses, if that epoch has installed a version that this node lacks.
-    fn add_uninstalled_versions(
-        &mut self,
-        versions: &[ConfigVersion],
-        in_force: Option<&ConfigVersion>,
-    ) -> Result<(), NeedsWireVersion> {
+    fn add_uninstalled_versions(&mut self, versions: &[ConfigVersion], in_force: Option<&ConfigVersion>) {
         for version in &versions[versions.len().saturating_sub(MAX_UNINSTALLED_VERSIONS)..] {
             // A reload is recorded as a saved version, after it has taken effect.
             let is_change = version.kind.is_installed() || Some(version) == versions.last();
             self.add_version(match self.merge.has_conflict && is_change {
                 true => version.to_superseded(),
                 false => ConfigVersion { kind: VersionKind::Saved, ..version.clone() },
-            })?;
+            });
         }
         // The last version in the history counts as the current one, so append the version that stays in force once more.
-        let Some(version) = in_force.filter(|_| !versions.is_empty()) else { return Ok(()) };
+        let Some(version) = in_force.filter(|_| !versions.is_empty()) else { return };
         let comment = format!("version {} stays in force", version.number);
-        // An installed version would replace the resources of a later reload. Only old wire versions need one, because
-        // their nodes do not look past a saved version.
-        let kind =
-            if self.cluster_state.supports(Capability::Verification) { VersionKind::Saved } else { version.kind };
-        self.add_version(ConfigVersion { kind, comment, ..version.clone() })
+        // An installed version would replace the resources of a later reload.
+        self.add_version(ConfigVersion { kind: VersionKind::Saved, comment, ..version.clone() });
     }
 
     /// Returns true if this node's retained change to `command` (issuing or withdrawing it) should override the current
@@ -221,7 +184,7 @@ impl MergePlanner<'_> {
         }
     }
 
-    fn merge_commands(&mut self) -> Result<(), NeedsWireVersion> {
+    fn merge_commands(&mut self) {
         let mut desired_commands = self.cluster_state.persistent_commands();
         let (state, mut withdrawn) = (self.cluster_state.clone(), Vec::new());
         let is_configured = state.configured_command_filter();
@@ -245,16 +208,15 @@ impl MergePlanner<'_> {
 
         for command in withdrawn {
             let entry = command.to_entry((self.next_request_id)(), false, self.fallback_author());
-            self.add_entry(entry)?;
+            self.add_entry(entry);
         }
         // Withdrawing cluster-wide maintenance also ends the maintenance of individual nodes and groups. Issue every
         // desired command that is not in force now.
         let in_force = self.cluster_state.persistent_commands();
         for (command, author) in desired_commands.into_iter().filter(|(command, _)| !in_force.contains_key(command)) {
             let entry = command.to_entry((self.next_request_id)(), true, author);
-            self.add_entry(entry)?;
+            self.add_entry(entry);
         }
-        Ok(())
     }
 
     /// Returns the author to record for a change whose original author is unknown.

@@ -157,12 +157,6 @@ impl DivergenceOffer {
         was_off(self, other) || was_off(other, self)
     }
 
-    /// Returns true if this offer is the peer's copy of the offer `sent`. Ignores `idle_ms`, because older daemons omit
-    /// that field from their copy.
-    pub fn is_echo_of(&self, sent: &DivergenceOffer) -> bool {
-        *self == DivergenceOffer { idle_ms: self.idle_ms, ..sent.clone() }
-    }
-
     /// Returns true if the epoch of this offer survives the comparison with `other` (R-LEDGER-6). The stronger permit
     /// wins. Ties are broken by better connectivity, then by more owned resources, and finally by the lower node name.
     pub fn wins_against(&self, other: &DivergenceOffer) -> bool {

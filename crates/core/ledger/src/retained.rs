@@ -222,7 +222,7 @@ impl ReplicatedLog {
         self.is_retained_dirty = true;
     }
 
-    /// Forgets all retained changes, because they come from an outdated copy of the disk or cannot be used by this daemon.
+    /// Forgets all retained changes, because they come from an outdated copy of the disk.
     pub fn discard_retained_changes(&mut self) {
         (self.retained, self.is_retained_dirty) = (RetainedChanges::default(), false);
         self.set_json_note::<RetainedChanges>(RETAINED_CHANGES_KEY, None);
@@ -278,7 +278,7 @@ impl ReplicatedLog {
         };
         // A verification refers to log indexes and members of the abandoned epoch.
         let versions = Versions { verification: None, last_revert: None, ..versions };
-        ClusterState { wire_version, versions, crm_file, ..first }
+        ClusterState { wire_version: wire_version.max(first.wire_version), versions, crm_file, ..first }
     }
 }
 
@@ -317,7 +317,7 @@ mod tests {
                 && versions.latest_installed().is_some_and(|version| version.number == 5)
         );
         let mut requests = (1..).map(|number| RequestId { origin: local.clone(), incarnation, number });
-        let merge = log.plan_merge(&[], &LocalFiles { digest: 77, entry }, &mut || requests.next().unwrap()).unwrap();
+        let merge = log.plan_merge(&[], &LocalFiles { digest: 77, entry }, &mut || requests.next().unwrap());
         assert_eq!(merge.restored_changes, ["maintenance on b", "node drain b"]);
         assert_eq!(merge.dropped_commands, ["resource stop billing"]);
     }

@@ -341,7 +341,7 @@ mod tests {
         lines.into_iter().for_each(|line| restored.replay(line));
         assert_eq!(restored, log);
 
-        // A single operation keeps the plain line format that older daemons write.
+        // A single operation is written as a plain line.
         assert!(log.write_atomically(vec![StorageOp::SetDecidedIndex(1)]).is_ok());
         assert_eq!(log.journal().take(), [JournalLine::Decided(1)]);
     }

@@ -2,7 +2,7 @@
 
 use alloc::format;
 use alloc::string::String;
-use hearth_cib::{Capability, ClusterState, Failure, MemberState};
+use hearth_cib::{ClusterState, Failure, MemberState};
 use hearth_model::graph::NodeCheck;
 use hearth_types::{FailureScope, GroupSpec, NodeName, OnFail, OpAction, ResourceKind, ResourceSpec};
 
@@ -188,9 +188,7 @@ pub(crate) fn check_results<'a>(
     (group, node): (&GroupSpec, &'a NodeName),
     is_required: bool,
 ) -> impl Iterator<Item = (&'a str, Option<bool>)> + Clone + use<'a> {
-    // An older protocol version carries no results, so a plan would wait for ever. The assigned node still obeys its own checks.
-    let has_results = state.supports(Capability::Attributes);
-    let checks = view.model.graph.checks().get(&group.id).filter(|_| has_results).into_iter().flatten();
+    let checks = view.model.graph.checks().get(&group.id).into_iter().flatten();
     let names = checks.filter(move |check| check.is_required == is_required).map(|check| check.attribute.as_str());
     names.map(move |name| (name, NodeCheck::parse_result(state.attribute(node, name))))
 }

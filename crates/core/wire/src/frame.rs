@@ -77,14 +77,12 @@ pub enum PacketError {
     TooLong,
     /// The packet has a wire version that this daemon does not support (R-WIRE-6).
     #[error(
-        "protocol version {found} is not supported here (supported: {OLDEST_VERSION} to {newest}); {}",
-        if found > newest { upgrade_remedy(*newest) } else { "upgrade the sender" }
+        "protocol version {found} is not supported here (supported: {OLDEST_VERSION} to {NEWEST_VERSION}); {}",
+        if *found > NEWEST_VERSION { "upgrade this node" } else { "upgrade the sender" }
     )]
     Version {
         /// The version in the packet's header.
         found: u8,
-        /// The newest version that this daemon accepts.
-        newest: u8,
     },
     /// The packet has the checksum of another cluster name (R-WIRE-5).
     #[error("it belongs to another cluster on the same network; give the clusters different ports or addresses")]
@@ -187,11 +185,6 @@ fn with_nonce(segment: &Segment) -> Vec<u8> {
     [numbers.map(u64::to_be_bytes).as_flattened(), &segment.bytes].concat()
 }
 
-/// Returns advice for the operator on how to make this daemon accept wire versions above `newest`.
-fn upgrade_remedy(newest: u8) -> &'static str {
-    if newest < NEWEST_VERSION { "remove `wire_version` from ha.cf on this node" } else { "upgrade this node" }
-}
-
 /// The reason why a key ring could not be created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyRingError {
@@ -216,7 +209,6 @@ pub struct OversizeError {
 pub struct KeyRing {
     cluster_name: String,
     cluster_checksum: [u8; 4],
-    max_version: u8,
     signing_index: u8,
     signer: KeyState,
     keys: BTreeMap<u8, KeyState>,
@@ -255,18 +247,11 @@ impl KeyRing {
         Ok(KeyRing {
             cluster_name: cluster_name.into(),
             cluster_checksum: name_checksum(cluster_name),
-            max_version: NEWEST_VERSION,
             signing_index,
             signer,
             keys: states,
             segment_ciphers,
         })
-    }
-
-    /// Limits the key ring to wire versions up to `newest`. Newer packets are rejected with [`PacketError::Version`].
-    #[must_use]
-    pub fn with_max_version(self, newest: u8) -> KeyRing {
-        KeyRing { max_version: newest.clamp(OLDEST_VERSION, NEWEST_VERSION), ..self }
     }
 
     /// Returns the cluster name.
@@ -288,7 +273,7 @@ impl KeyRing {
     /// Replaces the contents of `out` with the packet that carries `message` on `link`, in wire version `version`
     /// (R-WIRE-6). An unsupported version is clamped to the supported range.
     pub fn seal(&self, version: u8, link: LinkId, message: &Message, out: &mut Vec<u8>) -> Result<(), OversizeError> {
-        let version = version.clamp(OLDEST_VERSION, self.max_version);
+        let version = version.clamp(OLDEST_VERSION, NEWEST_VERSION);
         let header_length = self.write_header(version, link, message.sender(), out);
         let is_encoded = encode_message(version, self.encrypt_segment(message).as_ref().unwrap_or(message), out);
 
@@ -369,8 +354,8 @@ impl KeyRing {
         }
 
         let version = bytes[VERSION_OFFSET];
-        if !(OLDEST_VERSION..=self.max_version).contains(&version) {
-            return Err(PacketError::Version { found: version, newest: self.max_version });
+        if !(OLDEST_VERSION..=NEWEST_VERSION).contains(&version) {
+            return Err(PacketError::Version { found: version });
         }
         if bytes[CLUSTER_CHECKSUM_OFFSET..HEADER_LENGTH] != self.cluster_checksum {
             return Err(PacketError::OtherCluster);

@@ -34,11 +34,6 @@ pub struct Addressing {
 }
 
 impl Addressing {
-    /// Returns true if nothing differs from the defaults.
-    pub fn is_default(&self) -> bool {
-        *self == Addressing::default()
-    }
-
     /// Returns the addresses of all `everybody` lines.
     pub fn anycast_addresses(&self) -> impl Iterator<Item = IpAddr> {
         self.anycast.iter().flat_map(|line| &line.addresses).map(|address| address.ip)

@@ -168,8 +168,6 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     (source.node_checks, source.priorities, source.failback_delay) = (checks, priorities, file.failback_delay);
     let model = source.compile(rules, failing);
 
-    check_wire_version(&file.cluster, &source, &addressing, crm, &mut ha_cf_report);
-
     let report = if model.rules.is_empty() { &mut haresources_report } else { &mut crm_report };
     size::check_fits(&groups, crm, &mut source, &file.cluster.nodes, report);
     if sources.ha_cf.is_some() {
@@ -242,31 +240,4 @@ fn collect_diagnostics(sources: &Sources, mut reports: [Report; 4]) -> Vec<Diagn
     }
     diagnostics.sort_by_key(|diagnostic| (diagnostic.file, diagnostic.span.as_ref().map(|span| span.start)));
     diagnostics
-}
-
-/// Reports the features in use that need a newer protocol version than `wire_version` allows.
-fn check_wire_version(
-    cluster: &ClusterConfig,
-    source: &hearth_crm::GraphSource,
-    addressing: &Addressing,
-    crm: Option<&str>,
-    report: &mut Report,
-) {
-    let uses_node_checks = !source.node_checks.is_empty() || source.failback_delay.is_some();
-    let is_unfenced_majority = cluster.nodes.len() > 2 && cluster.permits.unfenced;
-    let features = [
-        (uses_node_checks, 6, "needs::, prefers:: and a delay of auto_failback"),
-        (addressing.attribute_count() > 0, 6, "assigned::, probe:: and `everybody`"),
-        (!source.priorities.is_empty(), 7, "the priorities of haresources"),
-        (is_unfenced_majority, 7, "`unfenced_takeover yes` and three or more nodes"),
-        (crm.is_some_and(crm::has_extensions), 7, "the `hearth-` meta attributes of resources.crm"),
-    ];
-
-    for (is_used, version, description) in features {
-        if is_used && cluster.wire_version < version {
-            let title = alloc::format!("{description} need protocol version {version}");
-            let remedy = "upgrade all nodes, and remove `wire_version`";
-            report.push(report::error("old-wire-version", None, title).help(remedy));
-        }
-    }
 }

@@ -52,12 +52,10 @@ pub use table::{Table, TableSet};
 pub use time::{MAX_DURATION, Timestamp, with_clock_drift};
 pub use virtual_mac::{VirtualMac, VirtualMacError};
 
-/// The oldest wire version that this code reads and writes (R-WIRE-6).
-///
-/// Every cluster state starts at this version, and keeps it until all configured nodes have joined. Release 0.1.0
-/// founds epochs in the same way, so an upgraded cluster may still be using it.
+/// The oldest wire version of a packet that this code reads, and the oldest that it advertises (R-WIRE-6). Release 0.4.0
+/// uses it for client lists, and while it has no cluster state.
 pub const OLDEST_WIRE_VERSION: u8 = 1;
-/// The newest wire version of the first release. Every peer is able to read it.
-pub const RELEASED_WIRE_VERSION: u8 = 4;
-/// The newest wire version that this code reads and writes. `docs/how-to/upgrade.md` lists what each version added.
+/// The oldest wire version with which a cluster runs, which is that of the previous release.
+pub const BASELINE_WIRE_VERSION: u8 = 8;
+/// The newest wire version that this code reads and writes.
 pub const NEWEST_WIRE_VERSION: u8 = 8;

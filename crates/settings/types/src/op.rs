@@ -121,12 +121,7 @@ pub struct OpOptions {
     pub follows_fault: bool,
 }
 
-impl OpOptions {
-    /// Returns true if every option has its default value.
-    pub fn is_empty(&self) -> bool {
-        *self == OpOptions::default()
-    }
-}
+impl OpOptions {}
 
 /// The outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

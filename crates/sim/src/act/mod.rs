@@ -141,15 +141,15 @@ pub enum Act {
     Ping(usize, bool),
     /// Steps the node's wall clock by this many seconds.
     StepClock(usize, i64),
-    /// Runs `hearth standby` on the node.
+    /// Runs `hb_standby` on the node.
     Standby(usize),
-    /// Runs `hearth takeover` on the node.
+    /// Runs `hb_takeover` on the node.
     Takeover(usize),
     /// Runs `hearth failback` on the node.
     Failback(usize),
     /// Runs `hearth clear` on the node.
     Clear(usize),
-    /// `hearth release` on the node, for the node or resource with this name.
+    /// Ends a quarantine or a hold, for the node or resource with this name.
     Release(usize, String),
     /// `hearth fence` on the first node, with the second node as its target.
     Fence(usize, usize),

@@ -4,7 +4,6 @@
 use crate::site::Site;
 use hearth_controller::Controller;
 use hearth_types::NodeName;
-use hearth_wire::NEWEST_VERSION;
 
 /// Describes the first way in which the cluster falls short of full health, or returns `None` if it is healthy. Only
 /// the nodes that have power must provide the service.
@@ -153,7 +152,8 @@ fn wire_version_problem(site: &Site, survivors: &[usize], all_present: bool) -> 
             Some(daemon) => daemon.cluster_state().map(|state| state.wire_version),
             None => site.status(*node)?.protocol_version,
         };
-        (version != Some(NEWEST_VERSION)).then(|| format!("{} has wire version {version:?} in use", site.name(*node)))
+        (version != Some(site.newest_version()))
+            .then(|| format!("{} has wire version {version:?} in use", site.name(*node)))
     })
 }
 

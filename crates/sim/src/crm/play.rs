@@ -471,16 +471,10 @@ impl PlanPlayer<'_> {
         let variant = layout.add_crm(&text);
         let daemons = self.running_daemons();
         let mut first = *self.rng.pick(&daemons);
-        if self.world.site.layout.uses_hearth_apply {
+        if self.world.site.layout.uses_hearth_apply || self.plan.uses_load {
             // The checker knows only the latest design, so the cluster must not revert it.
             self.world.site.layout.reverts_bad_changes = false;
             return self.world.act(&Act::Feature(first, FeatureAct::Apply(variant)));
-        }
-
-        if self.plan.uses_load {
-            self.world.add_to_timeline(format!("configure load on {}", self.world.site.name(first)));
-            self.world.request(first, Request::Rewrite { before: current, text, previous: None, force: false });
-            return;
         }
 
         if daemons.len() < self.design.nodes {

@@ -15,8 +15,6 @@ const PREFERS_CHECK: &str = "prefers::127.0.0.1:81";
 const ANYCAST_NEEDS: &str = "needs::127.0.0.1:53";
 /// The first member of the group that has the features.
 pub(crate) const FEATURE_GROUP_ADDRESS: &str = "10.0.0.50";
-/// The first wire version with which checks, providers and `hearth apply` work.
-const FEATURES_WIRE_VERSION: u8 = 6;
 /// A pause that is longer than the timeout of any rule for a steady cluster.
 pub(crate) const SETTLE_PAUSE: Duration = ms(7000);
 
@@ -52,9 +50,8 @@ impl Ranking {
     /// for a run without priorities.
     fn draw(run: &Run, features: &Features) -> Option<Ranking> {
         let mut rng = Rng::new(run.seed, "priorities");
-        // Released versions do not know priorities, and the checker of adoptions does not expect a preemption.
-        let has_releases = run.steps.iter().any(|step| matches!(step.act, Act::InstallPackage(..)));
-        if !features.prefers || has_releases || (features.adoption && run.layout.auto_failback) || rng.chance(500) {
+        // The checker of adoptions does not expect a preemption.
+        if !features.prefers || (features.adoption && run.layout.auto_failback) || rng.chance(500) {
             return None;
         }
 
@@ -187,12 +184,10 @@ pub(crate) fn add_features(mut run: Run, is_sparse: bool) -> Run {
     let ranking = Ranking::draw(&run, &features);
     features.apply_to_layout(&mut run.layout, ranking.as_ref());
     for step in &mut run.steps {
-        match &mut step.act {
-            Act::InstallPackage(_, version) => *version = FEATURES_WIRE_VERSION.max(*version),
-            Act::Reload(node, variant) if features.uses_hearth_apply => {
-                step.act = Act::Feature(*node, FeatureAct::Apply(*variant))
-            }
-            _ => {}
+        if let Act::Reload(node, variant) = step.act
+            && features.uses_hearth_apply
+        {
+            step.act = Act::Feature(node, FeatureAct::Apply(variant));
         }
     }
 
@@ -216,8 +211,7 @@ pub(crate) fn add_features(mut run: Run, is_sparse: bool) -> Run {
     }
 
     if features.adoption {
-        let first = run.steps.iter().position(|step| !matches!(step.act, Act::InstallPackage(..))).unwrap_or(0);
-        run.steps.splice(first..first, adoption_steps(&mut rng, &run.layout));
+        run.steps.splice(0..0, adoption_steps(&mut rng, &run.layout));
     }
     run
 }

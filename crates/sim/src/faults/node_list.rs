@@ -10,7 +10,6 @@ use crate::rng::Rng;
 use crate::run::Step;
 use crate::world::Simulator;
 use hearth_api::Request;
-use hearth_controller::{Capability, ClusterState, NodeState};
 use hearth_types::NodeName;
 
 /// Chooses a node to add or remove in one of ten clusters with at least two nodes. Nodes are removed only from clusters
@@ -149,10 +148,6 @@ fn edit_lists(rng: &mut Rng, edited: &[usize], names: &[usize]) -> Vec<Step> {
 pub(crate) fn complete_node_list_change(world: &mut Simulator, second: usize) {
     let Some(list) = world.site.final_node_list.clone() else { return };
     if let Some(removed) = world.site.layout.changing_node.filter(|changing| !list.contains(changing)) {
-        if must_rejoin_first(world, removed) {
-            world.site.final_node_list = Some((0..world.site.layout.names.len()).collect());
-            return world.start_daemon(removed);
-        }
         decommission_node(world, &list, removed, second);
     }
 
@@ -178,23 +173,6 @@ fn restart_if_no_quorum(world: &mut Simulator, node: usize, second: usize) {
         world.act(&Act::Kill(node));
         world.act(&Act::Start(node));
     }
-}
-
-/// Returns true if the removed node must be added back first, as the status advises. The wire version in use is then
-/// too old to confirm that the node is off, and cannot be raised while the node is absent.
-fn must_rejoin_first(world: &Simulator, removed: usize) -> bool {
-    let hosts = &world.site.hosts;
-    let mut states = hosts.iter().filter_map(|host| host.controller.as_ref()?.cluster_state());
-    let name = &world.site.layout.names[removed];
-    let is_off = !hosts[removed].powered && world.site.layout.names.len() > 3;
-    let has_never_joined =
-        |state: &ClusterState| state.nodes.get(name).is_some_and(NodeState::is_unclean_before_joining);
-    let is_blocked = |state: &ClusterState| {
-        let needed =
-            if has_never_joined(state) { Capability::CleanWhenOff.version() } else { Capability::Fencing.version() };
-        state.wire_version < needed && (has_never_joined(state) || state.resources_active_on(name).next().is_some())
-    };
-    is_off && states.any(is_blocked)
 }
 
 /// Performs the next step in decommissioning a node: stops its daemon, then switches it off, then confirms that it is

@@ -174,7 +174,7 @@ pub(crate) fn add_late_fence_response(rng: &mut Rng, layout: &mut Layout, steps:
     }
 }
 
-/// Adds `hearth release` commands to one run in four, whether or not there is anything to release.
+/// Adds commands that end a quarantine to one run in four, whether or not there is anything to release.
 pub(crate) fn add_release_commands(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if !rng.chance(250) {
         return;

@@ -5,8 +5,6 @@ use crate::act::{Act, SwitchMode};
 use crate::layout::{Layout, ms};
 use crate::rng::Rng;
 use crate::run::{Run, Step};
-use hearth_types::RELEASED_WIRE_VERSION;
-use hearth_wire::NEWEST_VERSION;
 use std::time::Duration;
 
 /// A pause that is longer than the timeout of any checker.
@@ -25,13 +23,6 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
     }
     add_pause(&mut rng, &mut steps);
 
-    // One run in three has daemons of different releases from the beginning.
-    let mut rng = Rng::new(seed, "sparse packages");
-    for node in (0..layout.names.len()).filter(|_| seed % 3 == 2) {
-        let versions = u64::from(NEWEST_VERSION - RELEASED_WIRE_VERSION) + 1;
-        let version = RELEASED_WIRE_VERSION + rng.below(versions) as u8;
-        steps.insert(0, step(Act::InstallPackage(node, version), Duration::ZERO));
-    }
     super::features::add_features(Run { seed, layout, steps, lost_nodes: Vec::new(), final_node_list: None }, true)
 }
 

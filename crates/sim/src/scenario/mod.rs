@@ -231,14 +231,16 @@ fn format_reply(reply: &Reply) -> Option<String> {
     Some(match reply {
         Reply::Done { text, took_ms, .. } => format!("{text} ({took_ms} ms)"),
         Reply::Refused { reason, .. } => format!("refused: {reason}"),
-        Reply::History { .. }
-        | Reply::Files { .. }
-        | Reply::Change { .. }
-        | Reply::ChangeFailed { .. }
-        | Reply::NodesPrepared { .. } => format!("{reply:?}"),
+        Reply::Files { .. } | Reply::Change { .. } | Reply::ChangeFailed { .. } | Reply::NodesPrepared { .. } => {
+            format!("{reply:?}")
+        }
         Reply::Conflict => "somebody else was faster".to_owned(),
         Reply::Failed { reason, .. } => format!("failed: {reason}"),
-        Reply::Status { .. } | Reply::State { .. } | Reply::Timeline { .. } | Reply::Why { .. } => return None,
+        Reply::History { .. }
+        | Reply::Status { .. }
+        | Reply::State { .. }
+        | Reply::Timeline { .. }
+        | Reply::Why { .. } => return None,
     })
 }
 

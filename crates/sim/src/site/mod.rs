@@ -67,6 +67,8 @@ pub struct Site {
     pub provider_assignments: BTreeMap<std::net::IpAddr, usize>,
     /// The variant of the files in each version that `hearth apply` has stored, by the version's id.
     pub versions: BTreeMap<u64, usize>,
+    /// The list of nodes in each configuration version that changes it, by version id.
+    pub node_lists: BTreeMap<u64, Vec<hearth_types::NodeName>>,
     /// The highest wire version that any node has had in use.
     pub wire_version: u8,
     /// The faults, commands and hardware actions so far, in real time.
@@ -154,6 +156,7 @@ impl Site {
             cleared_at: None,
             provider_assignments: BTreeMap::new(),
             versions: BTreeMap::new(),
+            node_lists: BTreeMap::new(),
             wire_version: hearth_wire::OLDEST_VERSION,
             timeline: Vec::new(),
             mutant,
@@ -286,6 +289,12 @@ impl Site {
     pub fn is_stateless(&self, resource: &ResourceId) -> bool {
         let mut specs = self.layout.variants.iter().flatten().flat_map(|group| &group.resources);
         specs.any(|spec| spec.id == *resource && spec.exclusive_objects.is_empty())
+    }
+
+    /// Returns the newest wire version that a package supports, or that has been in use. A test can install the package
+    /// of a future release, which differs only in this number.
+    pub fn newest_version(&self) -> u8 {
+        self.hosts.iter().map(|host| host.package_version).fold(self.wire_version, u8::max)
     }
 
     /// Returns true if a node's daemon is too old for the wire version in use. Such a node is not a member.

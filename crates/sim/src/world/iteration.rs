@@ -113,9 +113,12 @@ impl Simulator {
         out[after_last_write..].sort_by_key(|output| !matches!(output, Output::Event(_)));
         for output in out.drain(..) {
             if let Some(trace) = self.trace.as_mut() {
-                // The serialised form does not change when a field is renamed in the code.
-                let json = serde_json::to_string(&output).expect("outputs can be serialised");
-                add_to_hash(&mut trace.outputs, &mut self.trace_lines, format_args!("{node} {} {json}", self.site.now));
+                // Only a reply has a serialised form that must not change.
+                let text = match &output {
+                    Output::Reply { .. } => serde_json::to_string(&output).expect("outputs can be serialised"),
+                    _ => format!("{output:?}"),
+                };
+                add_to_hash(&mut trace.outputs, &mut self.trace_lines, format_args!("{node} {} {text}", self.site.now));
             }
             if let Some(outputs) = self.outputs.as_mut() {
                 outputs.push((self.site.now, node, output.clone()));

@@ -253,6 +253,10 @@ impl Simulator {
         }
         match Controller::new(start) {
             Ok(controller) => host.controller = Some(controller),
+            Err(hearth_controller::StartError::NewerVersion(_)) => {
+                host.absent_since = Some(now);
+                return self.add_to_timeline(format!("{} refuses its newer state", self.site.name(node)));
+            }
             Err(error) => {
                 let text = format!("{} does not start: {error:?}", self.site.name(node));
                 self.violations.push(Violation { at: now, checker: "start", text });
@@ -278,14 +282,11 @@ impl Simulator {
         }
     }
 
-    /// Records the wire version in a node's cluster state. A daemon that is too old for that version may have to
-    /// discard its stored state, so the checkers then treat that state as lost.
+    /// Records the wire version in a node's cluster state.
     pub(crate) fn note_wire_version(&mut self, node: usize) {
         let site = &mut self.site;
         let state = site.hosts[node].controller.as_ref().and_then(Controller::cluster_state);
         site.wire_version = site.wire_version.max(state.map_or(0, |state| state.wire_version));
-        let loses_state = site.nodes().any(|node| site.is_outdated(node) && site.hosts[node].disk.state.is_some());
-        site.excuses.state_was_lost |= loses_state;
     }
 
     /// Reports the wall clock to a node's daemon, as its driver does at the start and when the clock is set.
@@ -337,6 +338,12 @@ impl Simulator {
         let request = match self.site.mutant {
             Some(mutant) => mutant.distort_request(request),
             None => request,
+        };
+        let request = match request {
+            Request::NodeAdd { .. } | Request::NodeRemove { .. } => {
+                Request::PrepareNodes { command: Box::new(request) }
+            }
+            request => request,
         };
         self.feed_input(node, Input::Request { token, request, by: "root".into() });
         token

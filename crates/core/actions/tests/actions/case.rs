@@ -62,7 +62,6 @@ fn instance(node: &str, words: &[&str]) -> Instance {
             "migrating" => instance.is_migrating = true,
             "silent" => instance.presence = Presence::Silent,
             "leaving" => instance.presence = Presence::Leaving,
-            "uncoordinated" => instance.presence = Presence::Uncoordinated,
             "lost" => instance.presence = Presence::Lost,
             "newer" => instance.assigned_at = Some(AssignmentId(1)),
             _ => panic!("unknown fact `{word}`"),

@@ -54,7 +54,7 @@ pub enum Entry {
         /// All nodes, in the order of ha.cf.
         nodes: Vec<NodeName>,
     },
-    /// Sets the resource graph of the current configuration. Requires [`crate::Capability::Overrides`].
+    /// Sets the resource graph of the current configuration.
     Graph {
         /// The digest of the configuration to which the graph belongs. The entry is rejected if another configuration
         /// is in force.
@@ -138,8 +138,7 @@ pub enum Entry {
         /// The virtual IPs that can no longer answer on that node.
         addresses: BTreeSet<ResourceId>,
     },
-    /// Records that a node has armed its watchdog, or no longer has one (R-LEASE-7). Requires
-    /// [`crate::Capability::Watchdog`].
+    /// Records that a node has armed its watchdog, or no longer has one (R-LEASE-7).
     #[serde(rename = "watched")]
     WatchdogStatus {
         /// The reporting node.
@@ -152,8 +151,7 @@ pub enum Entry {
         timeout_ms: Option<u32>,
     },
     /// Records that a lost node has provably either stopped all its resources or been reset by its watchdog (R-TAKE-2).
-    /// This clears every may-be-active flag that the node had when it was lost. Requires
-    /// [`crate::Capability::Watchdog`].
+    /// This clears every may-be-active flag that the node had when it was lost.
     #[serde(rename = "reset")]
     WatchdogReset {
         /// The lost node.
@@ -174,8 +172,7 @@ pub enum Entry {
     /// Records that a lost node has been powered off or rebooted, which clears the may-be-active flags that it had
     /// until then (R-TAKE-1).
     ///
-    /// The confirmation comes from an operator, or from a fence device for a command issued after the loss. Requires
-    /// [`crate::Capability::Fencing`].
+    /// The confirmation comes from an operator, or from a fence device for a command issued after the loss.
     Fenced {
         /// The fenced node.
         node: NodeName,
@@ -230,7 +227,6 @@ pub enum Entry {
         reason: String,
     },
     /// Begins the live migration of a running group, which may be active on both nodes from now on (R-TAKE-11).
-    /// Requires [`crate::Capability::Migration`].
     Migrate {
         /// The group to migrate.
         group: GroupId,
@@ -246,7 +242,7 @@ pub enum Entry {
         /// The reason, for display.
         reason: String,
     },
-    /// Restricts a group to its first members. The group keeps its node. Requires [`crate::Capability::Overrides`].
+    /// Restricts a group to its first members. The group keeps its node.
     Limit {
         /// The group to restrict.
         group: GroupId,
@@ -256,7 +252,7 @@ pub enum Entry {
         /// The reason why that member must not run.
         reason: String,
     },
-    /// Applies an operator's change of the overrides. Requires [`crate::Capability::Overrides`].
+    /// Applies an operator's change of the overrides.
     Override {
         /// The id of the request.
         request: RequestId,
@@ -280,8 +276,7 @@ pub enum Entry {
         /// The number of ping nodes that the node reaches, and the number that are configured.
         pings: (u16, u16),
     },
-    /// Applies the attribute changes that a node's agents have made and that are not in the cluster state yet. Requires
-    /// [`crate::Capability::Attributes`].
+    /// Applies the attribute changes that a node's agents have made and that are not in the cluster state yet.
     Attributes {
         /// The node on which the changes were made.
         node: NodeName,
@@ -318,8 +313,7 @@ pub enum Entry {
         /// The command and its user.
         by: String,
     },
-    /// Ends a requested placement, and keeps the group's failures (R-TAKE-15). Requires
-    /// [`crate::Capability::EndPlacement`].
+    /// Ends a requested placement, and keeps the group's failures (R-TAKE-15).
     EndPlacement {
         /// The group whose requested placement ends.
         group: GroupId,
@@ -336,7 +330,7 @@ pub enum Entry {
         /// The groups or resources to clear.
         subject: ClearSubject,
     },
-    /// Begins or ends maintenance mode. Requires [`crate::Capability::Maintenance`].
+    /// Begins or ends maintenance mode.
     Maintain {
         /// The id of the request.
         request: RequestId,
@@ -349,7 +343,7 @@ pub enum Entry {
         #[serde(rename = "order")]
         author: MaintenanceRequest,
     },
-    /// Replaces resources.crm on all nodes (R-JOIN-4). Requires [`crate::Capability::Rewrite`].
+    /// Records a new text of resources.crm. Only stored logs contain this entry.
     Rewrite {
         /// The id of the request.
         request: RequestId,
@@ -363,20 +357,19 @@ pub enum Entry {
         /// The user who made the change.
         by: String,
     },
-    /// Commits a version of the configuration files (R-JOIN-6). Requires [`crate::Capability::History`].
+    /// Commits a version of the configuration files (R-JOIN-6).
     Version {
         /// The id of the request.
         request: RequestId,
         /// The metadata of the new configuration version.
         version: hearth_types::ConfigVersion,
     },
-    /// Begins to verify the [`Entry::Version`] or [`Entry::Rewrite`] of the same batch (R-JOIN-7). Requires
-    /// [`crate::Capability::Verification`].
+    /// Begins to verify the [`Entry::Version`] or [`Entry::Rewrite`] of the same batch (R-JOIN-7).
     Verify {
         /// The configuration that a revert restores.
         fallback: crate::RevertTarget,
     },
-    /// Keeps or reverts a change (R-JOIN-7). Requires [`crate::Capability::Verification`].
+    /// Keeps or reverts a change (R-JOIN-7).
     Verified {
         /// The index of the log entry that began the verification.
         #[serde(rename = "began")]
@@ -388,7 +381,7 @@ pub enum Entry {
         wall_ms: u64,
     },
     /// Expires a failed start or monitor (`failure_timeout`). The entry is rejected if there is a newer failure
-    /// (R-TAKE-8). Requires [`crate::Capability::FailureExpiry`].
+    /// (R-TAKE-8).
     #[serde(rename = "aged")]
     FailureExpired {
         /// The resource that failed.
@@ -401,9 +394,6 @@ pub enum Entry {
         index: Index,
     },
     /// Switches the cluster to the next wire version (R-WIRE-6).
-    ///
-    /// The entry carries the report of every node, so that the cluster state needs no field that an older daemon would
-    /// drop.
     #[serde(rename = "raise_wire")]
     RaiseWireVersion {
         /// The new version, which is one above the current one.

@@ -23,11 +23,10 @@ pub enum ReportKind {
         /// The agent's message.
         message: String,
     },
-    /// The source node of a live migration has completed `migrate_to` (R-TAKE-11). Requires
-    /// [`crate::Capability::Migration`].
+    /// The source node of a live migration has completed `migrate_to` (R-TAKE-11).
     Sent,
     /// The live migration has failed. This counts as a failure. The resource stays flagged as possibly active, because
-    /// both nodes must stop it. Requires [`crate::Capability::Migration`].
+    /// both nodes must stop it.
     MigrationFailed {
         /// Exit code, if a process was involved.
         code: Option<i32>,
@@ -50,7 +49,7 @@ pub enum ReportKind {
         /// The agent's message.
         message: String,
     },
-    /// A stop has succeeded, but needed SIGTERM or SIGKILL (R-TAKE-8). Requires [`crate::Capability::FailureExpiry`].
+    /// A stop has succeeded, but needed SIGTERM or SIGKILL (R-TAKE-8).
     ///
     /// This counts as a failed stop, and does not clear the may-be-active flag. A separate `Stopped` report clears the
     /// flag, unless the resource is restarted in place.
@@ -58,11 +57,10 @@ pub enum ReportKind {
         /// The steps that forced the stop, for operators.
         message: String,
     },
-    /// The resource is stopping or being restarted in place, and stays flagged as possibly active. Requires
-    /// [`crate::Capability::Overrides`].
+    /// The resource is stopping or being restarted in place, and stays flagged as possibly active.
     Stale,
     /// The node's forecast of the resource's next action, for the ordering on other nodes. This changes neither the
-    /// may-be-active flag nor the resource's state. Requires [`crate::Capability::Overrides`].
+    /// may-be-active flag nor the resource's state.
     Outlook(Option<crate::ActionForecast>),
     /// The monitor has found the resource stopped or unhealthy. This counts as a failure, and the resource stays
     /// flagged as possibly active.
@@ -73,7 +71,7 @@ pub enum ReportKind {
         message: String,
     },
     /// A start or stop has failed, and `on-fail` selects a response that the other reports cannot express. This counts
-    /// as a failure, and the resource stays flagged as possibly active. Requires [`crate::Capability::Overrides`].
+    /// as a failure, and the resource stays flagged as possibly active.
     ActionFailed {
         /// The action that failed.
         action: OpAction,
@@ -83,7 +81,7 @@ pub enum ReportKind {
         message: String,
     },
     /// The node has found an instance that Hearth did not start and that is not assigned to it. This does not change
-    /// the may-be-active flag. Requires [`crate::Capability::Overrides`].
+    /// the may-be-active flag.
     Unexpected {
         /// The response if another node runs the resource too.
         response: MultipleActive,
@@ -112,7 +110,7 @@ pub struct Report {
     /// The reported event.
     #[serde(rename = "what")]
     pub kind: ReportKind,
-    /// For a failure, the reporting node's wall time in milliseconds since 1970. For display only; older daemons ignore it.
+    /// For a failure, the reporting node's wall time in milliseconds since 1970. For display only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wall_ms: Option<u64>,
 }

@@ -5,9 +5,7 @@ use hearth_cib::*;
 use hearth_types::*;
 
 fn new_cluster() -> Cluster {
-    let mut cluster = Cluster::new(&["web"]);
-    cluster.0.wire_version = Capability::Attributes.version();
-    cluster
+    Cluster::new(&["web"])
 }
 
 fn attribute_update(
@@ -85,14 +83,4 @@ fn a_lost_node_keeps_only_its_permanent_attributes() {
     // The state survives serialisation.
     let text = serde_json::to_string(&cluster.0).unwrap();
     assert_eq!(serde_json::from_str::<ClusterState>(&text).unwrap(), cluster.0);
-}
-
-#[test]
-fn attributes_require_their_wire_version() {
-    let mut cluster = new_cluster();
-    cluster.0.wire_version = Capability::Attributes.version() - 1;
-    let entry = attribute_update(&cluster, "a", 1, &[(AttributeOwner::Transient("a".into()), "x", Some("1"))]);
-    cluster.assert_rejected("R-WIRE-6", entry);
-    let text = serde_json::to_string(&cluster.0).unwrap();
-    assert!(!text.contains("attributes"), "a field that an older daemon would drop must be omitted: {text}");
 }

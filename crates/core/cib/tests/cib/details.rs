@@ -82,10 +82,10 @@ fn an_epoch_has_at_most_seven_voters() {
 fn maintenance_allows_assigning_only_a_fully_running_group() {
     let failed_probe = failure_report(|code, message| ReportKind::ProbeFailed { code, message });
     for (version, second, is_adopted) in [
-        (Capability::Overrides.version(), ReportKind::Running, true),
-        (Capability::Overrides.version(), ReportKind::NotRunning, false),
-        (Capability::Overrides.version(), failed_probe, false),
-        (Capability::Overrides.version() - 1, ReportKind::Running, false),
+        (6, ReportKind::Running, true),
+        (6, ReportKind::NotRunning, false),
+        (6, failed_probe, false),
+        (5, ReportKind::Running, false),
     ] {
         let mut cluster = Cluster::new(&["one two"]);
         cluster.0.wire_version = version;
@@ -124,12 +124,10 @@ fn a_key_conflict_inside_a_group_names_the_other_owner() {
     assert_eq!([resource.as_str(), other.as_str()], ["10.0.0.1@2", "10.0.0.1"]);
 }
 
-/// Harm: a node stays unclean although it was fenced, or an older daemon computes another cluster state.
+/// Harm: a node stays unclean although it was fenced, or a stored log yields another state after an upgrade.
 #[test]
 fn a_fence_makes_a_node_clean_only_from_its_wire_version_on() {
-    for (version, is_clean) in
-        [(Capability::CleanWhenOff.version(), true), (Capability::CleanWhenOff.version() - 1, false)]
-    {
+    for (version, is_clean) in [(5, true), (4, false)] {
         let mut cluster = Cluster::new(&["one"]);
         cluster.0.wire_version = version;
         cluster.apply_ok(Entry::Unclean {
@@ -155,11 +153,11 @@ fn a_fence_makes_a_node_clean_only_from_its_wire_version_on() {
 #[test]
 fn old_objects_are_released_only_after_the_only_instance_has_restarted() {
     for (version, has_restarted, is_also_on_peer, is_removed, is_released) in [
-        (Capability::Verification.version(), true, false, false, true),
-        (Capability::Verification.version() - 1, true, false, false, false),
-        (Capability::Verification.version(), false, false, false, false),
-        (Capability::Verification.version(), true, true, false, false),
-        (Capability::Verification.version(), true, false, true, false),
+        (7, true, false, false, true),
+        (6, true, false, false, false),
+        (7, false, false, false, false),
+        (7, true, true, false, false),
+        (7, true, false, true, false),
     ] {
         let mut cluster = Cluster::new(&["one"]);
         cluster.0.wire_version = version;

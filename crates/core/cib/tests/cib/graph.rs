@@ -10,7 +10,6 @@ fn stored_graph_entries() -> Vec<Entry> {
 
 fn new_cluster() -> Cluster {
     let mut cluster = Cluster::new(&["disk", "db"]);
-    cluster.0.wire_version = Capability::Overrides.version();
     ["disk", "db"].into_iter().for_each(|group| cluster.apply_ok(Cluster::assign(group, "a")));
     cluster
 }
@@ -59,26 +58,13 @@ fn a_graph_belongs_to_one_configuration() {
     assert_eq!(cluster.0.apply(cluster.0.applied.next(), &graph), Err(Rejection::ConcurrentChange));
 }
 
+/// Harm: after an upgrade, the graph has lost its priorities, and other owners are chosen.
 #[test]
-fn a_graph_needs_wire_version_6() {
-    let mut state = new_cluster().0;
-    state.wire_version = 5;
-    assert!(matches!(
-        state.apply(state.applied.next(), &stored_graph_entries()[0]),
-        Err(Rejection::VersionNotInUse { .. })
-    ));
-}
-
-/// Harm: an older node stores the graph without its priorities, and chooses other owners once it is the DC.
-#[test]
-fn stored_priorities_are_read_and_need_all_nodes_to_know_them() {
+fn stored_priorities_are_read() {
     let text = include_str!("../stored/wire-7/priorities.json");
     let entry: Entry = serde_json::from_str(text).unwrap();
-    let Entry::Graph { source, .. } = &entry else { panic!("{entry:?}") };
-    assert!(ClusterState::wire_version_for_graph(source) > Capability::Overrides.version());
 
     let mut cluster = new_cluster();
-    cluster.0.wire_version = ClusterState::wire_version_for_graph(source);
     cluster.apply_ok(entry);
     let nodes = &cluster.0.graph.as_ref().unwrap().model().graph.priorities()[&"db".into()];
     let found: Vec<_> = nodes.values().map(|node| (node.effective(|_| false), node.preempts)).collect();

@@ -73,8 +73,6 @@ fn watchdog_reset(cluster: &Cluster, node: &str) -> Entry {
 #[test]
 fn only_a_node_with_a_watchdog_can_count_as_reset() {
     let mut cluster = three_node_cluster();
-    cluster.assert_rejected("R-WIRE-6", watchdog_status(&cluster, "a", Some(9000)));
-    cluster.0.wire_version = Capability::Watchdog.version();
     cluster.apply_ok(leased_entry(&cluster, "a", 2));
 
     let mut without_watchdog = Cluster(cluster.0.clone());
@@ -102,7 +100,6 @@ fn only_a_node_with_a_watchdog_can_count_as_reset() {
 #[test]
 fn a_watchdog_report_ends_when_the_node_rejoins() {
     let mut cluster = three_node_cluster();
-    cluster.0.wire_version = Capability::Watchdog.version();
     cluster.apply_ok(watchdog_status(&cluster, "a", Some(9000)));
     cluster.join_node("a", 1);
     assert_eq!(cluster.0.nodes[&NodeName::new("a")].watchdog_ms, None);

@@ -11,24 +11,12 @@ fn maintenance_entry(cluster: &Cluster, number: u64, subject: MaintenanceSubject
 
 fn cluster_in_maintenance(groups: &[&str], subject: MaintenanceSubject) -> Cluster {
     let mut cluster = Cluster::new(groups);
-    cluster.0.wire_version = Capability::Maintenance.version();
     for group in groups {
         cluster.apply_ok(Cluster::assign(group.split(' ').next().unwrap(), "a"));
     }
     let entry = maintenance_entry(&cluster, 1, subject, true);
     cluster.apply_ok(entry);
     cluster
-}
-
-/// Harm: an older daemon continues to recover resources that operators are working on, and cannot read its own log.
-#[test]
-fn maintenance_requires_its_wire_version() {
-    let mut cluster = Cluster::new(&["web"]);
-    cluster.0.wire_version = Capability::Maintenance.version() - 1;
-    let entry = maintenance_entry(&cluster, 1, MaintenanceSubject::All, true);
-    cluster.assert_rejected("R-WIRE-6", entry);
-    let text = serde_json::to_string(&cluster.0).unwrap();
-    assert!(!text.contains("maintenance"), "a field that an older daemon would drop must be omitted: {text}");
 }
 
 /// Harm: a service fails over while an operator is working on its node, and runs twice when the operator starts it by
@@ -66,7 +54,7 @@ fn cluster_after_loss(wire_version: u8) -> Cluster {
 /// Harm: Hearth stops a service because of a network restart, and it stays down for the rest of the maintenance.
 #[test]
 fn a_running_group_returns_only_to_the_node_that_lost_it() {
-    let mut cluster = cluster_after_loss(Capability::ReturnInMaintenance.version());
+    let mut cluster = cluster_after_loss(8);
     let stored: MaintenanceState = serde_json::from_str(include_str!("../stored/wire-8/maintenance.json")).unwrap();
     assert_eq!(cluster.0.maintenance, stored);
 
@@ -84,13 +72,13 @@ fn a_running_group_returns_only_to_the_node_that_lost_it() {
 /// Harm: a node starts a service in the middle of an operator's work, after a reboot or with a new member.
 #[test]
 fn a_group_does_not_return_after_a_restart_or_an_edit() {
-    let mut cluster = cluster_after_loss(Capability::ReturnInMaintenance.version());
+    let mut cluster = cluster_after_loss(8);
     let incarnation = Incarnation(11);
     cluster.apply_ok(Entry::Admit { node: "a".into(), identity: NodeIdentity(1), incarnation });
     cluster.apply_ok(Entry::Probed { node: "a".into(), incarnation });
     cluster.assert_rejected("R-TAKE-10", Cluster::assign("web", "a"));
 
-    let mut cluster = cluster_after_loss(Capability::ReturnInMaintenance.version());
+    let mut cluster = cluster_after_loss(8);
     cluster.join_node("a", 1);
     let nodes = cluster.0.node_order.clone();
     cluster.apply_ok(Entry::Configure { model: test_model(&["web cache", "db"]), digest: 2, nodes });
@@ -111,17 +99,17 @@ fn a_group_does_not_return_to_a_fenced_or_drained_node() {
         guard: None,
     };
     for entry in [fence, drain] {
-        let mut cluster = cluster_after_loss(Capability::ReturnInMaintenance.version());
+        let mut cluster = cluster_after_loss(8);
         cluster.apply_ok(entry(&cluster));
         cluster.join_node("a", 1);
         cluster.assert_rejected("R-TAKE-10", Cluster::assign("web", "a"));
     }
 }
 
-/// Harm: a daemon of release 0.3.0 rejects an assignment that its peer applies.
+/// Harm: a stored log yields another state after an upgrade.
 #[test]
-fn a_return_requires_its_wire_version() {
-    let mut cluster = cluster_after_loss(Capability::ReturnInMaintenance.version() - 1);
+fn a_log_of_wire_version_7_allows_no_return() {
+    let mut cluster = cluster_after_loss(7);
     cluster.join_node("a", 1);
     cluster.assert_rejected("R-TAKE-10", Cluster::assign("web", "a"));
 }
@@ -145,7 +133,6 @@ fn the_groups_of_a_lost_node_in_maintenance_fail_over() {
 #[test]
 fn a_move_in_progress_completes_during_maintenance() {
     let mut cluster = Cluster::new(&["web"]);
-    cluster.0.wire_version = Capability::Maintenance.version();
     cluster.apply_ok(Cluster::assign("web", "a"));
     cluster.apply_ok(Cluster::unassign("web"));
     let entry = maintenance_entry(&cluster, 1, MaintenanceSubject::All, true);

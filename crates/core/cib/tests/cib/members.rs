@@ -249,7 +249,6 @@ fn new_cluster(count: usize) -> Cluster {
     for (i, name) in names.iter().enumerate().filter(|(_, name)| name.as_str() != B) {
         cluster.join_node(name.as_str(), i as u64 + 1);
     }
-    cluster.0.wire_version = NEWEST_WIRE_VERSION;
     cluster
 }
 
@@ -419,7 +418,6 @@ fn permits_clear_active_flags_as_the_table_specifies() {
         let &[permit, silent, kind, nodes, votes] = indices else { unreachable!("five inputs") };
         let names = ["a", "b", "c"][..nodes + 2].iter().map(|name| (*name).into()).collect();
         let mut cluster = Cluster(ClusterState::new(epoch(1), vec![voter("a", 1), voter("b", 2)]));
-        cluster.0.wire_version = NEWEST_WIRE_VERSION;
         cluster.apply_ok(Entry::Configure { model: test_model(&[kinds[kind]]), digest: 1, nodes: names });
         cluster.join_node("a", 1);
         cluster.join_node("b", 2);

@@ -17,7 +17,6 @@ fn migration_failed() -> ReportKind {
 /// Returns a cluster in which the virtual machine is running on node a.
 fn cluster_with_running_vm() -> Cluster {
     let mut cluster = Cluster::new(&[VM_RESOURCE, "web"]);
-    cluster.0.wire_version = Capability::Migration.version();
     cluster.apply_ok(Cluster::assign(VM_RESOURCE, "a"));
     cluster.apply_report("a", VM_RESOURCE, ReportKind::Started);
     cluster
@@ -117,7 +116,6 @@ fn a_node_lost_during_a_migration_keeps_its_flag() {
     assert!(cluster.is_flagged(VM_RESOURCE, "b") && !cluster.is_flagged(VM_RESOURCE, "a"));
 }
 
-/// Harm: an older daemon cannot read its log, and starts a resource that it believes to be stopped.
 #[test]
 fn only_a_single_healthy_ocf_resource_is_migrated() {
     let mut cluster = cluster_with_running_vm();
@@ -131,10 +129,6 @@ fn only_a_single_healthy_ocf_resource_is_migrated() {
     cluster.assert_rejected("R-TAKE-11", migrate_entry("b"));
     cluster.apply_report("a", VM_RESOURCE, ReportKind::Started);
 
-    cluster.0.wire_version = Capability::Migration.version() - 1;
-    cluster.assert_rejected("R-WIRE-6", migrate_entry("b"));
-    assert!(!serde_json::to_string(&cluster.0).unwrap().contains("migration"));
-    cluster.0.wire_version = Capability::Migration.version();
     cluster.apply_ok(migrate_entry("b"));
     cluster.assert_rejected("R-TAKE-11", migrate_entry("a"));
 

@@ -5,9 +5,7 @@ use hearth_cib::*;
 use hearth_types::*;
 
 fn new_cluster() -> Cluster {
-    let mut cluster = Cluster::new(&["disk db web"]);
-    cluster.0.wire_version = Capability::Overrides.version();
-    cluster
+    Cluster::new(&["disk db web"])
 }
 
 fn override_entry(cluster: &Cluster, change: Override) -> Entry {
@@ -25,17 +23,6 @@ fn configure_groups(cluster: &mut Cluster, groups: &[&str]) {
 fn assigned_resources(cluster: &Cluster) -> Vec<&str> {
     let ids = cluster.0.model.resources().map(|(_, spec)| &spec.id);
     ids.filter(|id| cluster.0.assignment_for(id, &"a".into()).is_some()).map(ResourceId::as_str).collect()
-}
-
-/// Harm: a daemon of the last release cannot read its own log.
-#[test]
-fn overrides_and_limits_require_their_wire_version() {
-    let mut cluster = new_cluster();
-    cluster.0.wire_version = Capability::Overrides.version() - 1;
-    cluster.assert_rejected("R-WIRE-6", override_entry(&cluster, Override::Standby("a".into())));
-    cluster.assert_rejected("R-WIRE-6", limit_entry(Some("db")));
-    let text = serde_json::to_string(&cluster.0).unwrap();
-    assert!(!text.contains("overrides") && !text.contains("limits"), "{text}");
 }
 
 /// Harm: lifting a limit starts a member without the check that it is not active elsewhere.

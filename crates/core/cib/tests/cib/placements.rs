@@ -67,21 +67,17 @@ fn a_lost_node_ends_only_the_placements_that_concern_it() {
 #[test]
 fn end_placement_entry_does_not_remove_a_newer_placement() {
     let end: Entry = serde_json::from_str(include_str!("../stored/wire-7/end-placement.json")).unwrap();
-    let moved_at = |index: u64, wire_version| {
+    let moved_at = |index: u64| {
         let mut cluster = Cluster::new(&["one"]);
-        (cluster.0.applied, cluster.0.wire_version) = (Index(index - 1), wire_version);
+        cluster.0.applied = Index(index - 1);
         cluster.apply_ok(move_entry(&cluster, &["one"], Some("b"), None));
         cluster
     };
 
-    let mut cluster = moved_at(100, Capability::EndPlacement.version());
+    let mut cluster = moved_at(100);
     cluster.apply_ok(end.clone());
     assert!(groups_with_placement(&cluster).is_empty());
 
-    let replaced = moved_at(101, Capability::EndPlacement.version()).apply(end.clone());
+    let replaced = moved_at(101).apply(end);
     assert_eq!(replaced, Err(Rejection::PlacementReplaced { group: "one".into() }));
-    assert!(matches!(
-        moved_at(100, Capability::EndPlacement.version() - 1).apply(end),
-        Err(Rejection::VersionNotInUse { .. })
-    ));
 }

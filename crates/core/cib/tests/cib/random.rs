@@ -84,7 +84,7 @@ fn arbitrary_single_entry() -> impl Strategy<Value = Entry> {
             action: OpAction::Start,
             index: Index(index),
         }),
-        1 => (1..4u8, 1..4u64, 1..4u64, 1..4u8).prop_map(|(version, a, b, newest_version)| Entry::RaiseWireVersion {
+        1 => (8..11u8, 1..4u64, 1..4u64, 8..11u8).prop_map(|(version, a, b, newest_version)| Entry::RaiseWireVersion {
             version,
             support: [a, b]
                 .iter()

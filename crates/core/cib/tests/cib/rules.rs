@@ -568,57 +568,21 @@ fn raise_version_entry(version: u8, support: &[(&str, u64, u8)]) -> Entry {
 #[test]
 fn the_wire_version_is_raised_only_if_every_node_supports_it() {
     let mut cluster = Cluster::new(&["web"]);
-    assert_eq!(cluster.0.wire_version, 1);
-    let both = [("a", 10, 2), ("b", 20, 2)];
-    cluster.assert_rejected("R-WIRE-6", raise_version_entry(2, &both[..1]));
-    cluster.assert_rejected("R-WIRE-6", raise_version_entry(2, &[("a", 10, 2), ("b", 20, 1)]));
-    cluster.assert_rejected("R-WIRE-6", raise_version_entry(2, &[("a", 10, 2), ("b", 77, 2)]));
-    cluster.assert_rejected("R-WIRE-6", raise_version_entry(3, &[("a", 10, 9), ("b", 20, 9)]));
-    cluster.assert_rejected("R-WIRE-6", raise_version_entry(1, &both));
+    assert_eq!(cluster.0.wire_version, 8);
+    let both = [("a", 10, 9), ("b", 20, 9)];
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(9, &both[..1]));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(9, &[("a", 10, 9), ("b", 20, 8)]));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(9, &[("a", 10, 9), ("b", 77, 9)]));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(10, &[("a", 10, 12), ("b", 20, 12)]));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(8, &both));
 
     // The admitted incarnation may be a different release than the one that reported support.
     cluster.apply_ok(Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: Incarnation(21) });
-    cluster.assert_rejected("R-WIRE-6", raise_version_entry(2, &both));
-    cluster.apply_ok(raise_version_entry(2, &[("a", 10, 2), ("b", 21, 3)]));
-    assert_eq!(cluster.0.wire_version, 2);
-    cluster.assert_rejected("R-WIRE-6", raise_version_entry(2, &[("a", 10, 2), ("b", 21, 2)]));
-    cluster.assert_rejected("R-WIRE-6", raise_version_entry(1, &[("a", 10, 2), ("b", 21, 2)]));
-}
-
-/// Below wire version 3, an older daemon may have to read the log. It would not understand fence entries and could not
-/// start, so they are rejected (R-WIRE-6, R-TAKE-1).
-#[test]
-fn fence_entries_require_their_wire_version() {
-    let mut cluster = Cluster::new(&["web"]);
-    cluster.apply_ok(Cluster::assign("web", "b"));
-    let generation = cluster.0.nodes[&NodeName::from("b")].generation;
-    let fenced = Entry::Fenced {
-        node: "b".into(),
-        generation,
-        confirmation: "said".into(),
-        up_to_index: Index(0),
-        request: None,
-    };
-    let permit = PermitKind::Fenced;
-    let alone = Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1)], permit: Some(permit) };
-    let forced = Entry::Forced { node: "b".into(), permit, node_silent: true, kept: [].into() };
-
-    for version in [2, 3] {
-        let mut lost = Cluster(cluster.0.clone());
-        lost.apply_ok(Entry::Lost { node: "b".into(), generation });
-        lost.assert_rejected("R-WIRE-6", fenced.clone());
-        cluster.assert_rejected("R-WIRE-6", alone.clone());
-        cluster.assert_rejected("R-WIRE-6", forced.clone());
-        assert!(lost.is_flagged("web", "b") && cluster.0.permit.is_none());
-        cluster.apply_ok(raise_version_entry(version, &[("a", 10, 3), ("b", 20, 3)]));
-    }
-
-    let mut lost = Cluster(cluster.0.clone());
-    lost.apply_ok(Entry::Lost { node: "b".into(), generation });
-    lost.apply_ok(fenced);
-    cluster.apply_ok(alone);
-    cluster.apply_ok(forced);
-    assert!(!lost.is_flagged("web", "b") && !cluster.is_flagged("web", "b"));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(9, &both));
+    cluster.apply_ok(raise_version_entry(9, &[("a", 10, 9), ("b", 21, 10)]));
+    assert_eq!(cluster.0.wire_version, 9);
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(9, &[("a", 10, 9), ("b", 21, 9)]));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(8, &[("a", 10, 9), ("b", 21, 9)]));
 }
 
 /// R-WIRE-6, R-TAKE-1, R-TAKE-6: the batch that replaces `Fenced` for older daemons has the same effect.
@@ -636,7 +600,6 @@ fn the_fence_batch_for_older_daemons_also_requires_an_address_probe() {
     cluster.apply_ok(Entry::Lost { node: node.clone(), generation });
 
     let mut newer = Cluster(cluster.0.clone());
-    newer.0.wire_version = Capability::Fencing.version();
     newer.apply_ok(Entry::Fenced {
         node: node.clone(),
         generation,
@@ -666,7 +629,6 @@ fn the_fence_batch_for_older_daemons_also_requires_an_address_probe() {
 #[test]
 fn a_later_fence_clears_flags_that_were_set_after_the_loss() {
     let mut cluster = Cluster::new(&["10.0.0.1"]);
-    cluster.0.wire_version = Capability::Fencing.version();
     let node = NodeName::from("b");
     let generation = cluster.0.nodes[&node].generation;
     cluster.apply_ok(Entry::Lost { node: node.clone(), generation });
@@ -698,9 +660,6 @@ fn a_newer_failure_does_not_expire_with_an_older_one() {
     let failed = |message: &str| ReportKind::MonitorFailed { code: Some(1), message: message.into() };
     cluster.apply_ok(cluster.report_entry("a", "web", 0, failed("first")));
     let first = cluster.0.applied;
-    cluster.assert_rejected("R-WIRE-6", failure_expired("a", OpAction::Monitor, first));
-    cluster.apply_ok(raise_version_entry(2, &[("a", 10, 3), ("b", 20, 3)]));
-    cluster.apply_ok(raise_version_entry(3, &[("a", 10, 3), ("b", 20, 3)]));
     cluster.assert_rejected("R-TAKE-8", failure_expired("b", OpAction::Monitor, first));
     cluster.assert_rejected("R-TAKE-8", failure_expired("a", OpAction::Start, first));
 
@@ -717,8 +676,6 @@ fn a_newer_failure_does_not_expire_with_an_older_one() {
 #[test]
 fn failed_stops_and_probes_never_expire() {
     let mut cluster = Cluster::new(&["web"]);
-    cluster.apply_ok(raise_version_entry(2, &[("a", 10, 3), ("b", 20, 3)]));
-    cluster.apply_ok(raise_version_entry(3, &[("a", 10, 3), ("b", 20, 3)]));
     cluster.apply_ok(cluster.report_entry(
         "a",
         "web",
@@ -764,22 +721,19 @@ fn the_wire_version_is_not_raised_while_a_node_is_absent() {
         node_silent: true,
         kept: [].into(),
     });
-    cluster.assert_rejected("R-TAKE-1", raise_version_entry(2, &[("a", 10, 2), ("b", 20, 2)]));
+    cluster.assert_rejected("R-TAKE-1", raise_version_entry(9, &[("a", 10, 9), ("b", 20, 9)]));
     cluster.apply_ok(Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: Incarnation(21) });
-    cluster.apply_ok(raise_version_entry(2, &[("a", 10, 2), ("b", 21, 2)]));
+    cluster.apply_ok(raise_version_entry(9, &[("a", 10, 9), ("b", 21, 9)]));
 }
 
-/// The old package can be reinstalled while wire version 1 is in use. The stored state must therefore have no field
-/// that the old daemon does not know (R-WIRE-6).
+/// R-WIRE-6. Harm: an old stored state never reaches the version that the planner relies on, or a newer one is lowered.
 #[test]
-fn a_state_of_version_1_omits_the_wire_version() {
-    let mut cluster = Cluster::new(&["web"]);
-    let json = serde_json::to_string(&cluster.0).unwrap();
-    assert!(!json.contains("wire_version"), "{json}");
-    assert_eq!(serde_json::from_str::<ClusterState>(&json).unwrap(), cluster.0);
-    cluster.apply_ok(raise_version_entry(2, &[("a", 10, 2), ("b", 20, 2)]));
-    let json = serde_json::to_string(&cluster.0).unwrap();
-    assert_eq!(serde_json::from_str::<ClusterState>(&json).unwrap().wire_version, 2);
-    let bytes = minicbor_serde::to_vec(&cluster.0).unwrap();
-    assert_eq!(minicbor_serde::from_slice::<ClusterState>(&bytes).unwrap(), cluster.0);
+fn a_new_epoch_raises_an_older_state_to_version_8() {
+    for (stored, raised) in [(1, 8), (7, 8), (8, 8), (9, 9)] {
+        let mut cluster = Cluster::new(&["web"]);
+        cluster.0.wire_version = stored;
+        assert_eq!(cluster.0.needs_upgrade(), stored < 8);
+        cluster.apply_ok(Entry::Epoch { name: epoch(2), voters: cluster.0.voters.clone(), permit: None });
+        assert_eq!((cluster.0.wire_version, cluster.0.needs_upgrade()), (raised, false));
+    }
 }

@@ -21,12 +21,10 @@ fn cluster_after_failover(wire_version: u8) -> Cluster {
     cluster
 }
 
-/// Harm: daemons of two releases compute different states from one log.
+/// Harm: a stored log yields another state after an upgrade.
 #[test]
 fn stateless_restart_ignores_lost_node_from_wire_version_7() {
-    for (version, is_complete) in
-        [(Capability::Stateless.version() - 1, false), (Capability::Stateless.version(), true)]
-    {
+    for (version, is_complete) in [(6, false), (7, true)] {
         let mut cluster = cluster_after_failover(version);
         let change = Override::Restart(vec!["proxy".into()]);
         cluster.apply_ok(Entry::Override { request: cluster.request_id(1), change, by: "root".into(), guard: None });
@@ -38,10 +36,10 @@ fn stateless_restart_ignores_lost_node_from_wire_version_7() {
 
 #[test]
 fn lost_node_with_stateless_resource_is_removable_from_wire_version_7() {
-    for (version, is_removed) in [(Capability::Stateless.version() - 1, false), (Capability::Stateless.version(), true)]
-    {
+    for (version, is_removed) in [(6, false), (7, true)] {
         let mut cluster = cluster_after_failover(version);
         cluster.apply_ok(Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1)], permit: None });
+        cluster.0.wire_version = version;
         assert_eq!(cluster.apply(configure_entry(&["a"])).is_ok(), is_removed);
         assert_eq!(cluster.is_flagged("proxy", "b"), !is_removed);
     }

@@ -11,7 +11,7 @@ pub fn test_version(number: u64, id: u64) -> ConfigVersion {
 
 fn new_cluster(wire_version: u8) -> Cluster {
     let mut cluster = Cluster::new(&["web"]);
-    cluster.0.wire_version = wire_version;
+    (cluster.0.wire_version, cluster.0.versions) = (wire_version, Default::default());
     cluster
 }
 
@@ -29,7 +29,7 @@ fn configure_with_digest(cluster: &mut Cluster, digest: u64) {
 /// Harm: two operators apply at once, and the second silently replaces files that it has never seen.
 #[test]
 fn r_join_6_first_of_two_concurrent_versions_wins() {
-    let mut cluster = new_cluster(Capability::History.version());
+    let mut cluster = new_cluster(6);
     commit_version(&mut cluster, 1, 10);
     commit_version(&mut cluster, 1, 11);
     commit_version(&mut cluster, 3, 12);
@@ -40,7 +40,7 @@ fn r_join_6_first_of_two_concurrent_versions_wins() {
 
 #[test]
 fn only_the_latest_versions_and_digests_are_kept() {
-    let mut cluster = new_cluster(Capability::History.version());
+    let mut cluster = new_cluster(6);
     for number in 1..=100 {
         commit_version(&mut cluster, number, number);
         configure_with_digest(&mut cluster, 1000 + number);
@@ -55,7 +55,7 @@ fn only_the_latest_versions_and_digests_are_kept() {
 /// Harm: after a rollback, the files that are running count as outdated.
 #[test]
 fn restored_configuration_is_no_longer_outdated() {
-    let mut cluster = new_cluster(Capability::History.version());
+    let mut cluster = new_cluster(6);
     let first = cluster.0.digest;
     configure_with_digest(&mut cluster, 77);
     configure_with_digest(&mut cluster, 77);
@@ -64,19 +64,17 @@ fn restored_configuration_is_no_longer_outdated() {
     assert_eq!(cluster.0.versions.replaced_digests, [77]);
 }
 
-/// Harm: a daemon of the last release cannot read its own log.
+/// Harm: a stored log yields another state after an upgrade.
 #[test]
-fn an_older_wire_version_keeps_no_history() {
-    let mut cluster = new_cluster(Capability::History.version() - 1);
+fn a_log_of_wire_version_5_keeps_no_history() {
+    let mut cluster = new_cluster(5);
     configure_with_digest(&mut cluster, 77);
-    let entry = Entry::Version { request: cluster.request_id(1), version: test_version(1, 1) };
-    assert!(matches!(cluster.0.apply(cluster.0.applied.next(), &entry), Err(Rejection::VersionNotInUse { .. })));
     assert!(cluster.0.versions.is_empty());
 }
 
 /// Returns a cluster in which `web` is running, and version 2 has just been committed with version 1 as its fallback.
 fn cluster_verifying_change() -> Cluster {
-    let mut cluster = new_cluster(Capability::Verification.version());
+    let mut cluster = new_cluster(7);
     cluster.apply_ok(Cluster::assign("web", "a"));
     cluster.apply_report("a", "web", ReportKind::Started);
     commit_version(&mut cluster, 1, 10);
@@ -139,12 +137,8 @@ fn base_digest_is_not_reused_after_the_configuration_changes() {
 fn the_stored_forms_of_a_verification_are_decoded() {
     let (_, by_text, _, versions, attribute) = stored_samples();
     assert_eq!(Entry::Verify { fallback: versions.verification.unwrap().fallback.unwrap() }, by_text);
-    assert!(matches!(
-        new_cluster(Capability::Verification.version() - 1).apply(by_text),
-        Err(Rejection::VersionNotInUse { .. })
-    ));
 
-    let mut cluster = new_cluster(Capability::Verification.version());
+    let mut cluster = new_cluster(7);
     cluster.apply_ok(attribute);
     assert_eq!(cluster.0.attribute(&"a".into(), "local-settings"), Some("9f3c5d2e80b17a41"));
     assert_eq!(cluster.0.attribute(&"a".into(), "reloading"), Some("yes"));

@@ -6,7 +6,7 @@ use crate::effects::refused;
 use crate::requests::names::resolve_group;
 use crate::requests::{CommandGoal, CommandProposal, Requests};
 use hearth_api::{MaintenanceView, Reply};
-use hearth_cib::{Capability, ClusterState, Entry, MaintenanceRequest, MaintenanceSubject};
+use hearth_cib::{ClusterState, Entry, MaintenanceRequest, MaintenanceSubject};
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId};
 use std::collections::BTreeSet;
 
@@ -246,14 +246,6 @@ fn validate_command(
     let label = cluster.maintenance_label(&subject).to_owned();
 
     if command.begins {
-        if !state.supports(Capability::Maintenance) {
-            let version = state.wire_version;
-            let reason = format!(
-                "protocol version {version} is in use, and maintenance needs {}",
-                Capability::Maintenance.version()
-            );
-            return Err(refused(reason, cluster.wire_version_note().as_deref(), false));
-        }
         if let Some(existing) = existing {
             return nothing_to_do(format!("Nothing to do: {label} has been in maintenance since {}.", existing.since));
         }

@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::context::{Context, ContextMut};
 use crate::requests::Requests;
 use hearth_cib::{ClusterState, Entry};
-use hearth_ledger::{ChangeStamps, LocalFiles, MergePlan, NeedsWireVersion};
+use hearth_ledger::{ChangeStamps, LocalFiles, MergePlan};
 use hearth_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -28,9 +28,6 @@ pub(crate) struct MergeState {
     #[serde(rename = "peers")]
     peer_stamps: BTreeMap<NodeName, ChangeStamps>,
     proposal: Option<MergeProposal>,
-    /// The protocol version that the last attempt needed.
-    #[serde(rename = "needs_wire")]
-    required_version: u8,
 }
 
 impl MergeState {
@@ -88,7 +85,7 @@ impl MergeState {
         self.proposal.take_if(|proposal| {
             is_due(proposal) && state.clone().apply(state.applied.next(), &proposal.batch()).is_err()
         });
-        if self.proposal.is_none() && state.wire_version >= self.required_version {
+        if self.proposal.is_none() {
             self.plan_merge(cx.cluster, requests);
         }
 
@@ -96,7 +93,6 @@ impl MergeState {
             report_merge(&proposal.merge, &mut cx.shared());
             let wall_ms = cx.cluster.wall_ms(now).unwrap_or(0);
             cx.cluster.replica_mut().finish_merge(wall_ms);
-            self.required_version = 0;
         } else if let Some(proposal) = self.proposal.as_mut().filter(|proposal| is_due(proposal)) {
             let is_sent = agreement.submit_entries(cx.cluster, vec![proposal.batch()]);
             proposal.repeat_at = is_sent.then(|| now + agreement.dc_retry_interval(cx.cluster, RETRY_INTERVAL));
@@ -107,12 +103,8 @@ impl MergeState {
     fn plan_merge(&mut self, cluster: &Cluster, requests: &mut Requests) {
         let peers: Vec<&ChangeStamps> = self.peer_stamps.values().collect();
         let files = LocalFiles { digest: cluster.digest().1, entry: cluster.configuration_with_agreed_nodes() };
-        match cluster.replica().plan_merge(&peers, &files, &mut || requests.next_request(cluster)) {
-            Ok(merge) => {
-                self.proposal = Some(MergeProposal { is_applied: merge.entries.is_empty(), merge, repeat_at: None })
-            }
-            Err(NeedsWireVersion(version)) => self.required_version = version,
-        }
+        let merge = cluster.replica().plan_merge(&peers, &files, &mut || requests.next_request(cluster));
+        self.proposal = Some(MergeProposal { is_applied: merge.entries.is_empty(), merge, repeat_at: None });
     }
 }
 

@@ -5,7 +5,6 @@ pub(crate) mod maintenance;
 pub(crate) mod merge;
 pub(crate) mod move_groups;
 pub(crate) mod node_list;
-pub(crate) mod old_protocol;
 pub(crate) mod overrides;
 mod readiness;
 pub(crate) mod release;

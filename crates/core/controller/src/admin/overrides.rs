@@ -2,7 +2,6 @@
 
 use crate::admin::broken_scripts::require_working_scripts;
 use crate::admin::maintenance::refused_by_maintenance;
-use crate::admin::versions::require_history_version;
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::refused;
@@ -11,7 +10,7 @@ use crate::requests::overrides::is_resource_changing;
 use crate::requests::{CommandGoal, CommandProposal, Requests};
 use crate::resources::addressing::{AnycastStatus, anycast_attribute};
 use hearth_api::{Reply, ResourceAction};
-use hearth_cib::{Capability, ClusterState, DrainGuard, Entry, Override};
+use hearth_cib::{ClusterState, DrainGuard, Entry, Override};
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -190,28 +189,15 @@ pub(crate) fn resource_command(
     }
 }
 
-/// Refuses a restart that would stop resources, and then wait for an operator or for a lost node.
+/// Refuses a restart that would stop resources, and then wait for an operator.
 fn check_restartable(cluster: &Cluster, state: &ClusterState, ids: &[ResourceId]) -> Result<(), Reply> {
-    let flags = || ids.iter().flat_map(|id| state.active_nodes(id).map(move |node| (id, node)));
+    let mut flags = ids.iter().flat_map(|id| state.active_nodes(id).map(move |node| (id, node)));
     let policy = &cluster.failure_policy();
-    if let Some((id, node)) = flags().find(|(id, node)| state.blocking_failure(policy, id, node).is_some()) {
+    if let Some((id, node)) = flags.find(|(id, node)| state.blocking_failure(policy, id, node).is_some()) {
         let reason = format!("{id} has failed on {node}, and its `on_fail` response prevents a restart");
         return Err(refused(reason, Some(&format!("fix the cause, then run `hearth clear {id}`")), false));
     }
-
-    let Some((id, node)) =
-        flags().find(|(id, node)| state.is_stateless_on_lost_node(id, node) && state.awaits_stop(id, node))
-    else {
-        return Ok(());
-    };
-
-    let reason = format!(
-        "{id} may still be running on {node}, which is offline, and a restart would wait for that node before protocol \
-         version {}",
-        Capability::Stateless.version()
-    );
-    let help = format!("run `hearth resource stop {id}` and then `hearth resource start {id}`");
-    Err(refused(reason, Some(&help), false))
+    Ok(())
 }
 
 /// Refuses to enable resources that would stay stopped for a reason that another command removes.
@@ -273,8 +259,7 @@ pub(crate) fn override_request(
     command: OverrideCommand,
     wait: bool,
     requester: &str,
-) -> Result<CommandProposal, Reply> {
-    require_history_version(cluster)?;
+) -> CommandProposal {
     let OverrideCommand { change, groups, may_undo } = command;
     let request = requests.next_request(cluster);
     let description = change.to_string();
@@ -282,9 +267,9 @@ pub(crate) fn override_request(
     let guard = is_guarded.then(|| DrainGuard { groups: groups.clone(), may_undo, undo_reason: None });
     let entry = Entry::Override { request: request.clone(), change: change.clone(), by: requester.to_owned(), guard };
     let goal = CommandGoal::Overridden { change, began: None, checked: None, undo_reason: None };
-    Ok(CommandProposal { groups, wait, ..CommandProposal::new(request, entry, goal) }.with_event(
+    CommandProposal { groups, wait, ..CommandProposal::new(request, entry, goal) }.with_event(
         "record",
         description,
         requester,
-    ))
+    )
 }

@@ -1,4 +1,4 @@
-//! `hearth clear NODE` and `hearth release NODE`: end the quarantine of a flapping node.
+//! `hearth clear NODE`: ends the quarantine of a flapping node.
 
 use crate::cluster::Cluster;
 use crate::dc::flap_damping::FlapDamping;

@@ -96,23 +96,11 @@ fn timing_change_refusal(cluster: &Cluster, config: &Config) -> Option<String> {
     })
 }
 
-/// Returns why a node could not rejoin with a lower `wire_version`.
-fn wire_version_refusal(cluster: &Cluster, config: &Config) -> Option<String> {
-    let (used, new) = (cluster.cluster_state()?.wire_version, config.cluster.wire_version);
-    (new < used && new < cluster.config().cluster.wire_version).then(|| {
-        format!(
-            "the cluster already uses protocol version {used} and never returns to an older one, so a node with `wire_version {new}` \
-             could not rejoin; remove that line, or write at least {used}"
-        )
-    })
-}
-
 /// Returns the reasons why loading a valid configuration now would harm the running services. Each is one line, and
 /// includes a remedy.
 pub(crate) fn reload_refusals(lease: &Lease, cluster: &Cluster, now: Timestamp, config: &Config) -> Vec<String> {
     let mut refusals = node_list_refusals(lease, cluster, &config.cluster.nodes);
     refusals.extend(timing_change_refusal(cluster, config));
-    refusals.extend(wire_version_refusal(cluster, config));
     refusals.extend(super::review::maintenance_removal_refusal(cluster, config));
 
     let (old, new) = (&cluster.config().cluster.heartbeat_paths, &config.cluster.heartbeat_paths);

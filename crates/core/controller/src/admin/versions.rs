@@ -8,7 +8,7 @@ use crate::lease::Lease;
 use crate::requests::{CommandGoal, CommandProposal, Requests};
 use crate::{Output, Severity};
 use hearth_api::{History, Reply};
-use hearth_cib::{Capability, ClusterState, Entry, RevertTarget, VerificationStage};
+use hearth_cib::{ClusterState, Entry, RevertTarget, VerificationStage};
 use hearth_types::{ConfigVersion, NodeName};
 use serde::{Deserialize, Serialize};
 
@@ -45,17 +45,6 @@ impl VersionInstaller {
     }
 }
 
-/// Refuses a command that needs [`Capability::History`] while an older protocol version is in use.
-pub(crate) fn require_history_version(cluster: &Cluster) -> Result<(), Reply> {
-    let version = cluster.version_in_use();
-    if version >= Capability::History.version() {
-        return Ok(());
-    }
-    let reason =
-        format!("protocol version {version} is in use, and this command needs {}", Capability::History.version());
-    Err(refused(reason, cluster.wire_version_note().as_deref(), false))
-}
-
 /// Returns the reply to `Request::History`.
 pub(crate) fn history_reply(cluster: &Cluster, installer: &VersionInstaller, state: &ClusterState) -> Reply {
     let is_online = |name: &&NodeName| *name == cluster.local() || cluster.is_live_member(state, name);
@@ -70,7 +59,6 @@ pub(crate) fn history_reply(cluster: &Cluster, installer: &VersionInstaller, sta
         is_current,
         is_in_effect: installer.is_in_effect(cluster, state),
         is_settled: is_current && !state.has_removed_resource_running(),
-        can_revert: state.supports(Capability::Verification),
         is_verifying: state.versions.verification.is_some(),
         last_revert: state.versions.last_revert.clone().map(|(index, harm)| (index.0, harm)),
     };
@@ -84,7 +72,6 @@ pub(crate) fn commit_version_request(
     version: ConfigVersion,
     may_revert: bool,
 ) -> Result<CommandProposal, Reply> {
-    require_history_version(cluster)?;
     let versions = cluster.cluster_state().map(|state| &state.versions);
     let open = versions.and_then(|versions| versions.verification.as_ref());
     // The resources of the earlier change would be mistaken for those of this one, which then would not be verified.
@@ -102,22 +89,10 @@ pub(crate) fn commit_version_request(
     let inherited = open
         .and_then(|open| open.fallback.clone())
         .filter(|fallback| matches!(fallback, RevertTarget::BeforeVersion { .. }));
-    let fallback =
-        may_revert.then(|| inherited.unwrap_or(RevertTarget::BeforeVersion { number: version.number, id: version.id }));
-    Ok(CommandProposal::new(
-        request.clone(),
-        with_verification(cluster, Entry::Version { request, version }, fallback),
-        goal,
-    ))
-}
-
-/// Returns the entry that commits `change` and begins its verification, if there is a fallback and the protocol version
-/// supports that.
-pub(crate) fn with_verification(cluster: &Cluster, change: Entry, fallback: Option<RevertTarget>) -> Entry {
-    match fallback.filter(|_| cluster.supports(Capability::Verification)) {
-        Some(fallback) => Entry::Batch(vec![change, Entry::Verify { fallback }]),
-        None => change,
-    }
+    let fallback = inherited.unwrap_or(RevertTarget::BeforeVersion { number: version.number, id: version.id });
+    let change = Entry::Version { request: request.clone(), version };
+    let entry = if may_revert { Entry::Batch(vec![change, Entry::Verify { fallback }]) } else { change };
+    Ok(CommandProposal::new(request, entry, goal))
 }
 
 /// Reports that this node could not install a configuration version, and keeps running with its old files.

@@ -141,7 +141,8 @@ impl Agreement {
     /// Queues a message on the channel to a peer. The message is dropped if there is no channel, so the caller must
     /// retransmit anything important.
     pub(crate) fn send_to(&mut self, cluster: &Cluster, to: &NodeName, message: &PeerMessage) {
-        if (cluster.is_incompatible(to) && !message.is_version_independent()) || must_drop_message(cluster, to, message)
+        if (cluster.has_version_mismatch(to) && !message.is_version_independent())
+            || must_drop_message(cluster, to, message)
         {
             return;
         }

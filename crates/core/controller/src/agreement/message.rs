@@ -4,7 +4,6 @@ use crate::agreement::Agreement;
 use crate::cluster::Cluster;
 use crate::cluster::foreign_addresses::ForeignAddresses;
 use hearth_cib::Entry;
-use hearth_config::NodeListChange;
 use hearth_ledger::LogMessage;
 use hearth_types::{Incarnation, Index, NodeName};
 use hearth_wire::is_within_nesting_limit;
@@ -27,30 +26,11 @@ pub(crate) enum PeerMessage {
         /// The user who gave the command.
         by: String,
     },
-    /// Asks the receiver to check or apply a change to the node list in its ha.cf. It is retransmitted until it is
-    /// answered.
-    #[serde(rename = "List")]
-    ListRequest(NodeListRequest),
-    /// The response to a request to change the node list.
-    #[serde(rename = "ListSaid")]
-    ListResponse {
-        /// The incarnation of the requester.
-        #[serde(rename = "run")]
-        incarnation: Incarnation,
-        /// The number of the request.
-        number: u64,
-        /// True if the change was to be applied, false if it was only to be checked.
-        commit: bool,
-        /// The digest of the files with the change applied, or an error message.
-        #[serde(rename = "said")]
-        result: NodeListResult,
-    },
-    /// All private attributes of the sender, which are kept only in memory. Sent after each change, from protocol
-    /// version [`hearth_cib::Capability::Attributes`] on.
+    /// All private attributes of the sender, which are kept only in memory. Sent after each change.
     #[serde(rename = "Private")]
     PrivateAttributes(BTreeMap<String, String>),
     /// Notifies the receiver's clone instance of an operation on another instance. It is retransmitted until it is
-    /// acknowledged. Requires [`hearth_cib::Capability::Attributes`].
+    /// acknowledged.
     #[serde(rename = "Notice")]
     CloneNotice(Box<CloneNotice>),
     /// Acknowledges that a notification was delivered.
@@ -73,26 +53,24 @@ pub(crate) enum PeerMessage {
         /// The message to forward.
         message: Box<PeerMessage>,
     },
-    /// All virtual IPs that are present on the sender although Hearth did not add them. Sent on each change. An older
-    /// daemon drops this message, so it needs no minimum protocol version.
+    /// All virtual IPs that are present on the sender although Hearth did not add them. Sent on each change.
     ForeignAddresses(ForeignAddresses),
-    /// True if the sender is adopting resources that it found running. An older daemon drops this message.
+    /// True if the sender is adopting resources that it found running.
     Adopting(bool),
     /// The longest deadtime that the sender has stored for each node (R-LEASE-14). The channel is ordered, so these
-    /// values arrive before every later message of the replicated log. An older daemon drops this message.
+    /// values arrive before every later message of the replicated log.
     LeaseBounds(hearth_ledger::Deadtimes),
-    /// An encrypted frame for the receiver's driver. Requires [`hearth_cib::Capability::History`].
+    /// An encrypted frame for the receiver's driver.
     Encrypted(Vec<u8>),
     /// Commands the receiver to shut down together with all other nodes. It is retransmitted until the sender has shut
-    /// down. Requires [`hearth_cib::Capability::History`].
+    /// down.
     StopAll {
         /// The user and node that gave the command.
         by: String,
         /// Whether the sender has stopped all its resources.
         is_idle: bool,
     },
-    /// An operator has confirmed that a node is off, which overrules the replies to address probes (R-TAKE-18). An older daemon
-    /// drops this message.
+    /// An operator has confirmed that a node is off, which overrules the replies to address probes (R-TAKE-18).
     ConfirmedOff {
         /// The node that is confirmed to be off.
         node: NodeName,
@@ -100,7 +78,7 @@ pub(crate) enum PeerMessage {
         by: String,
     },
     /// The times at which the sender last saw each operator override change. They order conflicting commands in a merge
-    /// (R-LEDGER-10). An older daemon drops this message.
+    /// (R-LEDGER-10).
     Stamps(hearth_ledger::ChangeStamps),
 }
 
@@ -150,8 +128,6 @@ impl PeerMessage {
             | PeerMessage::Leave { .. }
             | PeerMessage::StopAll { .. }
             | PeerMessage::Encrypted(_)
-            | PeerMessage::ListRequest(_)
-            | PeerMessage::ListResponse { .. }
             | PeerMessage::CloneNotice(_)
             | PeerMessage::NoticeAck { .. } => true,
             PeerMessage::PrivateAttributes(_)
@@ -178,23 +154,6 @@ impl PeerMessage {
 /// position.
 pub(crate) fn applied_position(cluster: &Cluster) -> Option<LogPosition> {
     cluster.cluster_state().map(|state| LogPosition(state.epoch.number, state.applied))
-}
-
-/// The digest of a node's files with a change to the node list applied, or the reason why the change is not possible.
-pub(crate) type NodeListResult = Result<u64, String>;
-
-/// A request, from a peer or from this node, to change the node list in the local ha.cf.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct NodeListRequest {
-    /// The incarnation of the requester.
-    #[serde(rename = "run")]
-    pub incarnation: Incarnation,
-    /// The number of the request within that incarnation.
-    pub number: u64,
-    /// The requested change.
-    pub change: NodeListChange,
-    /// True to apply the change, false to only check that it is possible.
-    pub commit: bool,
 }
 
 impl Agreement {

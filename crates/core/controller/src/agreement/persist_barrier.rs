@@ -206,9 +206,6 @@ fn action_after_failed_write(output: Output) -> Option<BarrierAction> {
             result: Err(WRITE_FAILED.into()),
             duration: Duration::ZERO,
         })),
-        Output::ChangeNodeList { id, .. } | Output::WriteResources { id, .. } => {
-            Some(BarrierAction::Report(Input::NodeListChanged { id, result: Err(WRITE_FAILED.into()) }))
-        }
         Output::Send { .. } | Output::Announce { .. } => None,
         other => Some(BarrierAction::Execute(other)),
     }

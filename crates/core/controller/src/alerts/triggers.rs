@@ -20,7 +20,6 @@ fn failure_alert(cluster: &Cluster, resource: &ResourceId, action: OpAction, cod
 pub(crate) fn alert_applied_entry(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, entry: &Entry) {
     match entry {
         Entry::Forced { node, permit, .. } => {
-            let permit = cluster.decode_permit(*permit);
             alert_node_lost(
                 alerts,
                 cluster,

@@ -9,8 +9,7 @@ use std::collections::BTreeSet;
 /// The most bytes of names in one list. A heartbeat with two such lists and reports on 95 peers still fits into a
 /// packet.
 const MAX_ADDRESS_LIST_BYTES: usize = 1000;
-/// The wildcard name that matches every virtual IP. No resource can have this name. An older daemon treats it as an
-/// unknown resource, and waits longer.
+/// The wildcard name that matches every virtual IP. No resource can have this name.
 const ALL_ADDRESSES_WILDCARD: &str = "*";
 
 /// Returns the names of `resources`, or only the wildcard if they do not fit.

@@ -1,5 +1,4 @@
-//! The resource graph in force: the graph in the cluster state, or before protocol version 6 the graph in this node's
-//! files.
+//! The resource graph in force.
 
 use super::Cluster;
 use crate::cluster::unmanaged::UnmanagedReason;
@@ -62,11 +61,11 @@ impl Cluster {
         ))
     }
 
-    /// Returns the entry that stores this node's graph, if it has one and the cluster state can hold it.
-    pub(super) fn graph_entry(&self, state: &ClusterState) -> Option<Entry> {
+    /// Returns the entry that stores this node's graph, if it has one.
+    pub(super) fn graph_entry(&self) -> Option<Entry> {
         let source = &self.config.source;
         let entry = || Entry::Graph { digest: self.digest.1, source: source.clone() };
-        (state.wire_version >= ClusterState::wire_version_for_graph(source) && !source.is_empty()).then(entry)
+        (!source.is_empty()).then(entry)
     }
 
     /// Returns the entry that stores this node's graph, if the cluster runs this node's resources but has no graph yet
@@ -75,7 +74,7 @@ impl Cluster {
         let is_current =
             |agreed: &AgreedGraph| agreed.source().fence_devices_digest == self.config.source.fence_devices_digest;
         let is_missing = state.digest == self.digest.1 && !state.graph.as_ref().is_some_and(is_current);
-        is_missing.then(|| self.graph_entry(state)).flatten()
+        is_missing.then(|| self.graph_entry()).flatten()
     }
 
     /// Returns true if the cluster runs with `maintenance-mode=true`.

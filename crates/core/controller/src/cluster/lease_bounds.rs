@@ -132,10 +132,6 @@ impl Cluster {
     /// bound has risen.
     pub(crate) fn track_local_deadtime(&mut self, now: Timestamp) -> bool {
         let (local, deadtime) = (self.local.clone(), self.config.cluster.timing.deadtime);
-        if self.lease_bounds.longest.is_empty() {
-            // The node was resumed from a checkpoint of an older release.
-            self.lease_bounds = LeaseBounds::restore(&mut self.replica, &local, deadtime);
-        }
         self.track_deadtime(now, &local, deadtime_millis(deadtime), Timestamp::ZERO)
     }
 

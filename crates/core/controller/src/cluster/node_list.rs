@@ -93,7 +93,7 @@ impl Cluster {
     /// graph.
     fn configuration_entry(&self, nodes: Vec<NodeName>) -> Entry {
         let resources = self.resources_entry(nodes);
-        match self.cluster_state().and_then(|state| self.graph_entry(state)) {
+        match self.graph_entry().filter(|_| !self.has_no_epoch()) {
             Some(graph) => Entry::Batch(vec![resources, graph]),
             None => resources,
         }

@@ -123,6 +123,11 @@ impl Replica {
         self.log.remove_voters(nodes);
     }
 
+    /// Proposes an epoch with the same voters. Does nothing except on the DC.
+    pub(crate) fn renew_epoch(&mut self) {
+        self.log.renew_epoch();
+    }
+
     /// Begins an epoch in which this node is the only voter, **without the consent of the peer** (R-LEDGER-5). The
     /// caller must hold `permit`, or both nodes run the resources.
     ///
@@ -136,13 +141,6 @@ impl Replica {
     /// Leaves the epoch for good, and retains the operators' changes for a merge (R-LEDGER-10).
     pub(crate) fn abandon_epoch(&mut self) {
         self.log.abandon_epoch();
-    }
-
-    /// Leaves an epoch whose `wire_version` this daemon does not support, and retains nothing from it (R-WIRE-6).
-    pub(crate) fn refuse_epoch(&mut self, wire_version: u8) {
-        self.log.store_note(Note::RefusedVersion(Some(wire_version)));
-        self.log.abandon_epoch();
-        self.log.discard_retained_changes();
     }
 
     /// Records an epoch number that a peer has reported, so that new epochs get a higher one.
@@ -171,11 +169,6 @@ impl Replica {
     /// Records that the retained changes have been merged into the current epoch.
     pub(crate) fn finish_merge(&mut self, wall_ms: u64) {
         self.log.finish_merge(wall_ms);
-    }
-
-    /// Forgets the retained changes without merging them.
-    pub(crate) fn discard_retained(&mut self) {
-        self.log.discard_retained_changes();
     }
 }
 

@@ -1,7 +1,6 @@
-//! Values that follow from ha.cf and the protocol version, and that several modules need.
+//! Values that follow from ha.cf, and that several modules need.
 
 use crate::cluster::Cluster;
-use hearth_cib::Capability;
 use hearth_config::FenceDevice;
 use hearth_types::{NodeName, PermitKind};
 use hearth_wire::{Heartbeat, Tiebreaker};
@@ -89,38 +88,10 @@ impl Cluster {
         heartbeat.map_or(self.inherited_peer_tiebreaker, |heartbeat| heartbeat.tiebreaker)
     }
 
-    /// Returns true if the protocol version in use has the permit `fenced`, so that every daemon can decode it
-    /// (R-WIRE-6).
-    pub(crate) fn supports_fenced_permit(&self) -> bool {
-        // An epoch that this node founds alone inherits the retained version.
-        let version = self.cluster_state().map(|state| state.wire_version).or(self.replica.retained_wire_version());
-        version.is_some_and(|version| version >= Capability::Fencing.version())
-    }
-
-    /// Returns the permit to store in the cluster state, which both daemons of the pair must be able to decode.
-    ///
-    /// In older protocol versions, `tiebreaker` substitutes for `fenced`. It clears the same flags of a silent node
-    /// there, and the only stronger permit is the peer's own resignation.
-    pub(crate) fn encode_permit(&self, permit: PermitKind) -> PermitKind {
-        if permit == PermitKind::Fenced && !self.supports_fenced_permit() { PermitKind::Tiebreaker } else { permit }
-    }
-
     /// Returns the stored permit under which this node runs without its peer. If the peer has left cleanly, the two agreed on
     /// the epoch, which then stores none.
     pub(crate) fn permit(&self) -> Option<PermitKind> {
         let is_left_alone = self.is_sole_voter() && self.pair_peer().is_some();
         self.cluster_state()?.permit.or(is_left_alone.then_some(PermitKind::Resigned))
-    }
-
-    /// Reverses [`Cluster::encode_permit`]. In older protocol versions, a stored `tiebreaker` means `fenced` if ha.cf
-    /// has no tiebreaker.
-    pub(crate) fn decode_permit(&self, permit: PermitKind) -> PermitKind {
-        let is_substitute = permit == PermitKind::Tiebreaker && !self.has_tiebreaker();
-        // Only a founder raises the version while it holds a permit.
-        if is_substitute && (!self.supports_fenced_permit() || self.is_lone_founder()) {
-            PermitKind::Fenced
-        } else {
-            permit
-        }
     }
 }

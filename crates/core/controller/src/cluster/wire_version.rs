@@ -9,18 +9,14 @@
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use hearth_cib::{Capability, Entry, MemberState, VersionSupport};
+use hearth_cib::{Entry, VersionSupport};
 use hearth_ledger::Note;
 use hearth_membership::PeerView;
-use hearth_types::{NodeName, RELEASED_WIRE_VERSION, Timestamp};
-use hearth_wire::{Heartbeat, NEWEST_VERSION, OLDEST_VERSION};
+use hearth_types::{BASELINE_WIRE_VERSION, NodeName, Timestamp};
+use hearth_wire::{Heartbeat, OLDEST_VERSION};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// How long all nodes must have supported a newer version before an existing cluster switches to it. Until then, the
-/// old package can be reinstalled.
-const VERSION_UPGRADE_DELAY: Duration = Duration::from_secs(15);
 
 /// The protocol versions of the peers, and the state of the related log messages.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -38,10 +34,6 @@ pub(crate) struct WireVersions {
     /// The most recently refused packets.
     #[serde(rename = "refused_last")]
     pub last_refused: Option<RefusedPackets>,
-    /// The time since which every node has supported the next version, while this DC is delaying the upgrade.
-    #[serde(default)]
-    #[serde(rename = "next_since")]
-    pub upgradable_since: Option<Timestamp>,
     /// The rate limits for log messages about refused packets, by path and reason.
     #[serde(default)]
     #[serde(rename = "told_refusals")]
@@ -110,16 +102,33 @@ impl WireVersions {
 impl Cluster {
     /// Returns the oldest and the newest protocol version that this daemon supports.
     pub(crate) fn supported_versions(&self) -> (u8, u8) {
-        (OLDEST_VERSION, self.config.cluster.wire_version)
+        // Release 0.4.0 requires the oldest version while it has no cluster state. An outdated cluster must not admit this node.
+        let oldest = if self.outdated_peer().is_some() { BASELINE_WIRE_VERSION } else { OLDEST_VERSION };
+        (oldest, self.config.cluster.wire_version)
     }
 
     pub(crate) fn supports_version(&self, version: u8) -> bool {
-        let (oldest, newest) = self.supported_versions();
-        (oldest..=newest).contains(&version)
+        version <= self.config.cluster.wire_version
     }
 
+    /// Returns the protocol version that this node speaks. A stored state below the baseline is about to be raised to it.
     pub(crate) fn version_in_use(&self) -> u8 {
-        self.cluster_state().map_or(OLDEST_VERSION, |state| state.wire_version)
+        self.cluster_state().map_or(0, |state| state.wire_version).max(BASELINE_WIRE_VERSION)
+    }
+
+    /// Returns a live peer that runs an older release with a cluster state below the baseline, and the version of that state.
+    ///
+    /// The two releases would derive different states from the end of that epoch, so this node must stay out of it. Returns
+    /// `None` if the local state is at the baseline, because the peer is then merely behind, or on the other side of a split.
+    fn outdated_peer(&self) -> Option<(&NodeName, u8)> {
+        if self.cluster_state().is_some_and(|state| !state.needs_upgrade()) {
+            return None;
+        }
+        self.members.peers().filter(|(_, peer)| peer.is_alive()).find_map(|(name, peer)| {
+            let heartbeat = peer.last_heartbeat.as_ref().filter(|heartbeat| heartbeat.epoch.is_some())?;
+            let version = heartbeat.wire_version.unwrap_or(OLDEST_VERSION);
+            (version < BASELINE_WIRE_VERSION).then_some((name, version))
+        })
     }
 
     fn is_older_than_deadtime(&self, now: Timestamp, at: Timestamp) -> bool {
@@ -172,21 +181,22 @@ impl Cluster {
     /// Returns true if either this node or `from` does not support the version in use. Only version-independent
     /// messages are accepted then.
     pub(crate) fn has_version_mismatch(&self, from: &NodeName) -> bool {
-        self.is_incompatible(from) || self.unsupported_cluster_version().is_some()
+        self.is_incompatible(from) || self.unsupported_cluster_version().is_some() || self.outdated_peer().is_some()
     }
 
     /// Returns an explanation with a remedy if this node does not support the cluster's protocol version.
     pub(crate) fn local_incompatibility(&self) -> Option<String> {
+        if let Some((peer, version)) = self.outdated_peer() {
+            return Some(format!(
+                "{peer} is running an older release with protocol version {version}, but hearthd here needs \
+                 {BASELINE_WIRE_VERSION}; install 0.4.0 on every node first, and remove `wire_version` from ha.cf"
+            ));
+        }
         let version = self.unsupported_cluster_version()?;
         let newest = self.supported_versions().1;
-        let remedy = if version <= NEWEST_VERSION {
-            format!(
-                "ha.cf limits this node to {newest}: remove `wire_version {newest}` from it, then run `hearth reload`"
-            )
-        } else {
-            "upgrade hearthd on this node".to_owned()
-        };
-        Some(format!("the cluster uses protocol version {version}, but hearthd here supports up to {newest}; {remedy}"))
+        Some(format!(
+            "the cluster uses protocol version {version}, but hearthd here supports up to {newest}; upgrade hearthd on this node"
+        ))
     }
 
     /// Returns an explanation with a remedy if `node` does not support the protocol version in use.
@@ -209,60 +219,6 @@ impl Cluster {
         ))
     }
 
-    /// Returns true if an earlier daemon on this node may have been a member, so that the operator may want to return to its release.
-    fn may_have_been_upgraded(&self) -> bool {
-        let node = self.state_with_pending().and_then(|state| state.nodes.get(&self.local));
-        self.replica.write_counter_at_start() > 0 && node.is_none_or(|node| node.generation.0 > 1)
-    }
-
-    /// Returns true if the cluster has other nodes, but none of them has ever been a member.
-    pub(super) fn is_lone_founder(&self) -> bool {
-        self.state_with_pending().is_some_and(|state| state.nodes_deciding_version().count() < state.nodes.len())
-    }
-
-    /// Returns when the delay before the next version upgrade ends.
-    pub(crate) fn version_upgrade_deadline(&self) -> Option<Timestamp> {
-        self.wire_versions.upgradable_since.map(|since| since + VERSION_UPGRADE_DELAY)
-    }
-
-    /// Returns the next protocol version and the entry that switches to it, if every node in the cluster state supports
-    /// it.
-    fn next_version_entry(&self) -> Option<(u8, Entry)> {
-        let version = self.state_with_pending()?.wire_version.saturating_add(1);
-        let raise =
-            |version| Some(Entry::RaiseWireVersion { version, support: self.unanimous_version_support(version)? });
-        // Versions 6 and 7 encode packets alike, so one entry can take both steps.
-        match raise(version + 1).filter(|_| version == Capability::Overrides.version()) {
-            Some(second) => Some((version + 1, Entry::Batch(vec![raise(version)?, second]))),
-            None => Some((version, raise(version)?)),
-        }
-    }
-
-    /// Returns true if there is a cluster state, and its wire version has a capability.
-    pub(crate) fn supports(&self, capability: Capability) -> bool {
-        self.cluster_state().is_some_and(|state| state.supports(capability))
-    }
-
-    /// Returns the newest version of each node in the cluster state, if all of them are members and support `version`.
-    pub(crate) fn unanimous_version_support(&self, version: u8) -> Option<Vec<VersionSupport>> {
-        let state = self.state_with_pending()?;
-        // A node that has been seen with an older release must be able to join.
-        if !self.supports_version(version)
-            || self.wire_versions.peer_max_version.values().any(|(newest, _)| *newest < version)
-        {
-            return None;
-        }
-
-        let mut support = Vec::new();
-        for (name, node) in state.nodes_deciding_version() {
-            let newest =
-                if *name == self.local { Some(self.supported_versions().1) } else { self.member_newest_version(name) };
-            let newest_version = newest.filter(|newest| node.member == MemberState::Admitted && *newest >= version)?;
-            support.push(VersionSupport { node: name.clone(), incarnation: node.incarnation, newest_version });
-        }
-        Some(support)
-    }
-
     /// Returns the newest version that a peer supports, if it is alive, is in this epoch, and is running its admitted
     /// incarnation.
     fn member_newest_version(&self, name: &NodeName) -> Option<u8> {
@@ -274,48 +230,13 @@ impl Cluster {
 
     /// Returns a status note that explains why the protocol version has not been raised.
     pub(crate) fn wire_version_note(&self) -> Option<String> {
-        let (version_in_use, newest) = (self.cluster_state()?.wire_version, self.supported_versions().1);
-        if newest < NEWEST_VERSION {
-            return Some(format!(
-                "ha.cf limits this node to protocol version {newest} (`wire_version {newest}`); hearthd supports up to \
-                 {NEWEST_VERSION}."
-            ));
-        }
-
-        if version_in_use >= newest {
-            return None;
-        }
-
-        if self.is_lone_founder() && self.unanimous_version_support(newest).is_some() {
-            return Some(format!(
-                "This node has founded the cluster alone, and will switch to protocol version {newest} within {} s.",
-                VERSION_UPGRADE_DELAY.as_secs()
-            ));
-        }
-
-        let others = self.cluster_state()?.nodes.keys().filter(|name| **name != self.local);
-        let mut missing = others.filter(|name| {
-            self.member_newest_version(name).is_none_or(|peer_max_version| peer_max_version <= version_in_use)
-        });
-        let Some(name) = missing.next() else {
-            // Versions that every release supports are adopted without a delay.
-            let is_delayed = version_in_use >= RELEASED_WIRE_VERSION && self.may_have_been_upgraded();
-            let wait = VERSION_UPGRADE_DELAY.as_secs();
-            return is_delayed.then(|| {
-                format!("All nodes now support protocol version {newest}; the cluster will switch to it in {wait} s.")
-            });
-        };
-
-        let last_heartbeat =
-            self.members.peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
-        let condition = match last_heartbeat {
-            Some(heartbeat) if heartbeat.supported_versions.1 <= version_in_use => {
-                format!("{name} supports it (it supports {})", heartbeat.supported_versions.1)
-            }
-            _ => format!("{name} is a member and supports it"),
-        };
+        let (used, newest) = (self.version_in_use(), self.supported_versions().1);
+        let mut others =
+            self.cluster_state().filter(|_| used < newest)?.nodes.keys().filter(|name| **name != self.local);
+        let name = others.find(|name| self.member_newest_version(name).is_none_or(|version| version <= used))?;
         Some(format!(
-            "Protocol version {version_in_use} is in use; this node supports {newest}, which will be used as soon as {condition}."
+            "Protocol version {used} is in use; this node supports {newest}, which will be used as soon as {name} is a \
+             member and supports it."
         ))
     }
 
@@ -339,9 +260,9 @@ impl Cluster {
         previous.is_none_or(|(version, _)| version != newest)
     }
 
-    /// Forgets the version for which this node abandoned an epoch, once it is in an epoch whose version it supports.
+    /// Forgets the version for which this node has refused to join, once it is in an epoch.
     pub(super) fn clear_refused_version(&mut self) {
-        if self.replica.unsupported_wire_version().is_some() && self.supports_version(self.version_in_use()) {
+        if self.replica.unsupported_wire_version().is_some() {
             self.replica.store_note(Note::RefusedVersion(None));
         }
     }
@@ -366,8 +287,10 @@ impl Cluster {
 
         let local_reason = self.local_incompatibility();
         if local_reason != self.wire_versions.logged_incompatibility {
-            if let (Some(text), Some(version)) = (&local_reason, self.unsupported_cluster_version()) {
+            if let Some(version) = self.unsupported_cluster_version() {
                 self.replica.store_note(Note::RefusedVersion(Some(version)));
+            }
+            if let Some(text) = &local_reason {
                 let text = format!("This node is not a member: {text}.");
                 fx.events.record_cause(now, Severity::Error, "wire-refused", self.local.clone(), text);
             }
@@ -377,34 +300,21 @@ impl Cluster {
 
     /// On the DC, proposes the next protocol version once every node in the cluster state is a live member and supports
     /// it.
-    pub(crate) fn propose_version_upgrade(&mut self, now: Timestamp) {
-        let since = self.wire_versions.upgradable_since.take();
-        let Some((version, entry)) = self.next_version_entry().filter(|(_, entry)| self.would_apply(entry).is_some())
-        else {
-            return;
-        };
-
-        let since = since.unwrap_or(now);
-        // The delay keeps a downgrade possible, which is pointless for a version that the abandoned epoch was already
-        // using.
-        let must_wait = version > RELEASED_WIRE_VERSION.max(self.replica.retained_wire_version().unwrap_or(0))
-            && self.may_have_been_upgraded();
-        // A founder's first starts must not wait for these writes.
-        let must_wait = must_wait || self.is_lone_founder();
-        if must_wait && now < since + VERSION_UPGRADE_DELAY {
-            self.wire_versions.upgradable_since = Some(since);
+    pub(crate) fn propose_version_upgrade(&mut self) {
+        let version = self.version_in_use().saturating_add(1);
+        // A node that has been seen with an older release must be able to join.
+        let is_older = |(newest, _): &(u8, Timestamp)| *newest < version;
+        if !self.supports_version(version) || self.wire_versions.peer_max_version.values().any(is_older) {
             return;
         }
 
-        // Keep the start of the delay if a further version is supported, so that consecutive upgrades wait only once.
-        self.wire_versions.upgradable_since =
-            (must_wait && self.unanimous_version_support(version + 1).is_some()).then_some(since);
-        self.propose(entry);
-    }
-
-    /// Restarts the time for which all nodes must have supported the next version before it is proposed.
-    pub(crate) fn postpone_version_upgrade(&mut self) {
-        self.wire_versions.upgradable_since = None;
+        let Some(state) = self.state_with_pending() else { return };
+        let support = state.nodes.iter().filter_map(|(name, node)| {
+            let newest_version = if *name == self.local { version } else { self.member_newest_version(name)? };
+            Some(VersionSupport { node: name.clone(), incarnation: node.incarnation, newest_version })
+        });
+        // The cluster state rejects the entry unless the list is complete.
+        self.propose_once(Entry::RaiseWireVersion { version, support: support.collect() });
     }
 }
 

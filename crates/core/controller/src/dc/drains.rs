@@ -35,7 +35,7 @@ impl Dc {
         let Some((node, guard, step)) = step else { return };
 
         let request = requests.next_request(cx.cluster);
-        // The entry that ends the watch repeats the node's present state, because an older daemon ignores the guard.
+        // The entry that ends the watch repeats the node's present state.
         let (change, by) = match state.overrides.standby.get(&node) {
             Some(by) if matches!(step, DrainStep::EndWatch) => (Override::Standby(node.clone()), by.clone()),
             _ => (Override::Online(node.clone()), "hearthd".to_owned()),

@@ -7,7 +7,6 @@ use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::dc::Dc;
 use crate::effects::Effects;
-use crate::fencing::losses::parse_legacy_fence_batch;
 use hearth_api::{EventAssignment, Incident};
 use hearth_cib::{
     AttributeChange, Entry, FenceConfirmation, MaintenanceRequest, MaintenanceSubject, Override, Rejection, ReportKind,
@@ -45,9 +44,8 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry, is_edit: bool) {
     alert_applied_entry(&mut cx.fx.alerts, cluster, now, entry);
     let label = |group| cluster.config().group_label(group);
     let (severity, name, subject, text) = match entry {
-        Entry::Batch(entries) => match (parse_legacy_fence_batch(entries), &entries[..]) {
-            (Some((node, confirmation)), _) => node_off_event(node, confirmation),
-            (None, [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }]) => {
+        Entry::Batch(entries) => match &entries[..] {
+            [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }] => {
                 (Severity::Error, "node-lost", node.to_string(), format!("{node} is down: {reason}."))
             }
             _ => return report_batch(cx, entries),
@@ -64,7 +62,7 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry, is_edit: bool) {
             (Severity::Info, "node-admitted", node.to_string(), format!("{node} has joined."))
         }
         Entry::Probed { node, .. } => node_probed_event(node),
-        Entry::Forced { node, permit, kept, .. } => continued_without(node, cluster.decode_permit(*permit), kept),
+        Entry::Forced { node, permit, kept, .. } => continued_without(node, *permit, kept),
         Entry::Lost { node, .. } => (Severity::Error, "node-lost", node.to_string(), format!("{node} is down.")),
         Entry::Renew { node, .. } => {
             (Severity::Info, "node-renewed", node.to_string(), format!("{node} was not down and remains a member."))
@@ -124,12 +122,6 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry, is_edit: bool) {
         Entry::Rewrite { by: requester, .. } => {
             let text = format!("resources.crm was changed by {requester}.");
             (Severity::Info, "resources-changed", "record".to_owned(), text)
-        }
-        // The next version will be proposed at once, so only the last step is reported.
-        Entry::RaiseWireVersion { version, .. }
-            if cluster.unanimous_version_support(version.saturating_add(1)).is_some() =>
-        {
-            return;
         }
         Entry::RaiseWireVersion { version, .. } => version_raised_event(*version),
         Entry::Clear { .. } => {

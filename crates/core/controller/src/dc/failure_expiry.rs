@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::dc::flap_damping::{FlapDamping, last_owner, runs_elsewhere};
-use hearth_cib::{Capability, ClusterState, Entry, VerificationStage};
+use hearth_cib::{ClusterState, Entry, VerificationStage};
 use hearth_types::{FailureScope, GroupSpec, Index, NodeName, OpAction, ResourceId, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -95,20 +95,18 @@ impl FailureAges {
     }
 }
 
-/// Returns the resource's `failure_timeout`, provided that the protocol version in use supports expiry (R-WIRE-6).
+/// Returns the resource's `failure_timeout`, or `None` if its failures do not expire.
 pub(crate) fn failure_timeout(cluster: &Cluster, resource: &ResourceId) -> Option<Duration> {
-    let is_supported = cluster.supports(Capability::FailureExpiry);
     let resource_timeout = cluster.failure_policy().options_for(resource).timeout;
-    let timeout = resource_timeout.map_or(cluster.config().cluster.timing.failure_timeout, |resource_timeout| {
+    resource_timeout.map_or(cluster.config().cluster.timing.failure_timeout, |resource_timeout| {
         Some(resource_timeout).filter(|resource_timeout| !resource_timeout.is_zero())
-    });
-    timeout.filter(|_| is_supported)
+    })
 }
 
 /// Returns the longest delay between two retries of a resource that is running nowhere. Returns `None` if the resource
 /// has a usable node or must not be retried.
 fn max_retry_delay(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> Option<Duration> {
-    let state = cluster.cluster_state().filter(|state| state.supports(Capability::FailureExpiry))?;
+    let state = cluster.cluster_state()?;
     let (group, spec) = state.model.resource(resource)?;
 
     // A failure that is waiting for an operator is not retried, even while its node is away.
@@ -150,7 +148,7 @@ pub(super) fn has_expiring_failure(cluster: &Cluster, resource: &ResourceId, nod
 /// Returns true if a retry on `node` would take the healthy first members of a failed group away from another node.
 /// Virtual IPs alone do not count, because they serve nothing.
 fn retry_would_interrupt(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> bool {
-    let Some(state) = cluster.cluster_state().filter(|state| state.supports(Capability::FailureExpiry)) else {
+    let Some(state) = cluster.cluster_state() else {
         return false;
     };
     let Some((group, _)) = state.model.resource(resource) else { return false };

@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::dc::Dc;
 use crate::dc::failure_expiry::has_expiring_failure;
 use crate::effects::alert::AlertKind;
-use hearth_cib::{Capability, ClearSubject, ClusterState, Entry, MAX_ATTRIBUTE_BYTES, ResourceState};
+use hearth_cib::{ClearSubject, ClusterState, Entry, MAX_ATTRIBUTE_BYTES, ResourceState};
 use hearth_scheduler::reason::Condition;
 use hearth_types::{GroupSpec, MembershipGeneration, NodeName, OpAction, PermitKind, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -233,8 +233,7 @@ impl Dc {
     /// therefore read [`QUARANTINES_ATTRIBUTE`], so that the status is the same everywhere.
     fn quarantines(&self, cluster: &Cluster) -> BTreeMap<NodeName, usize> {
         let other_dc = cluster.replica().dc().filter(|dc| dc != cluster.local());
-        let state = cluster.cluster_state().filter(|state| state.supports(Capability::Attributes));
-        if let Some((dc, state)) = other_dc.zip(state) {
+        if let Some((dc, state)) = other_dc.zip(cluster.cluster_state()) {
             let entries = state.attribute(&dc, QUARANTINES_ATTRIBUTE).unwrap_or_default().split(' ');
             let pairs = entries.filter_map(|entry| entry.rsplit_once(':'));
             return pairs.filter_map(|(node, count)| Some((NodeName::new(node), count.parse().ok()?))).collect();

@@ -79,8 +79,8 @@ fn read_only_nodes(cluster: &Cluster) -> BTreeSet<NodeName> {
     names.filter(|name| cluster.peer_cannot_write(name)).cloned().collect()
 }
 
-/// Proposes the action graph if the cluster state lacks a current one. That happens after the protocol version has been
-/// raised, and when the fence devices have changed.
+/// Proposes the action graph if the cluster state lacks a current one. That happens after the upgrade of an old stored
+/// state, and when the fence devices have changed.
 pub(crate) fn propose_graph(cluster: &mut Cluster) {
     if let Some(entry) = cluster.state_with_pending().and_then(|state| cluster.missing_graph_entry(state)) {
         cluster.propose(entry);

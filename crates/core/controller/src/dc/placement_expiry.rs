@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::dc::Dc;
-use hearth_cib::{Assignment, Capability, ClusterState, Entry, PlacementKind, RequestedPlacement};
+use hearth_cib::{Assignment, ClusterState, Entry, PlacementKind, RequestedPlacement};
 use hearth_model::graph::NodeCheck;
 use hearth_types::{GroupId, Index, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
@@ -60,7 +60,7 @@ impl Dc {
 
     /// Proposes the end of the placements that no longer apply.
     pub(crate) fn propose_placement_ends(&self, cluster: &mut Cluster) {
-        let Some(state) = cluster.state_with_pending().filter(|state| state.supports(Capability::EndPlacement)) else {
+        let Some(state) = cluster.state_with_pending() else {
             return;
         };
 
@@ -80,8 +80,7 @@ impl Dc {
     /// Ends the returns of groups to their data once everything that the plan has placed is running. Until its dependents
     /// have started and add their stickiness, a promoted role would leave for an outdated replica (R-TAKE-21).
     pub(crate) fn end_data_returns(&self, cluster: &mut Cluster) {
-        let can_end = |state: &&ClusterState| state.supports(Capability::EndPlacement) && self.planning.is_complete();
-        let Some(state) = cluster.state_with_pending().filter(can_end) else { return };
+        let Some(state) = cluster.state_with_pending().filter(|_| self.planning.is_complete()) else { return };
         let is_running = |(group, owner): (&GroupId, &Assignment)| {
             let mut members = state.model.group(group).into_iter().flat_map(|spec| state.included_members(spec));
             members.all(|member| state.is_started(&member.id, &owner.node))

@@ -56,6 +56,7 @@ impl EpochState {
             .members()
             .peers()
             .filter(|(name, peer)| peer.is_alive() && !peer.is_duplicated() && may_found_epoch(cluster, name))
+            .filter(|(name, _)| !self.older_founders.contains(*name))
             .filter(|(_, peer)| {
                 let heartbeat = peer.last_heartbeat.as_ref();
                 heartbeat.is_some_and(|heartbeat| heartbeat.epoch.is_none() && cluster.has_same_settings(heartbeat))
@@ -76,6 +77,24 @@ impl EpochState {
             let initdead_over = now >= cluster.members().boot_deadline() || cluster.members().are_unseen_peers_off();
             cluster.replica_mut().poll_founding(now, &reachable, initdead_over);
         }
+    }
+
+    /// Records that `peer` is trying to found an epoch with release 0.4.0, so that this node does not wait for its consent.
+    pub(crate) fn note_older_founder(&mut self, peer: &NodeName) {
+        self.older_founders.insert(peer.clone());
+    }
+
+    /// Explains why no epoch is founded, if this node and a peer with release 0.4.0 are both waiting for one.
+    pub(super) fn older_founder_wait(&self, cluster: &Cluster) -> Option<WaitCondition> {
+        let is_waiting = |name: &&NodeName| {
+            let peer = cluster.members().peer(name).filter(|peer| peer.is_alive());
+            peer.and_then(|peer| peer.last_heartbeat.as_ref()).is_some_and(|heartbeat| heartbeat.epoch.is_none())
+        };
+        let peer = self.older_founders.iter().find(is_waiting).filter(|_| cluster.has_no_epoch())?;
+        Some(WaitCondition::with_remedy(format!(
+            "{peer} is running an older release, and two releases cannot create a cluster state together; upgrade hearthd \
+             on {peer}"
+        )))
     }
 
     /// Abandons the epoch and prepares to rejoin if this node is no longer a member, although this daemon is not

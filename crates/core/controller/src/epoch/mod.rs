@@ -81,6 +81,8 @@ pub(crate) struct EpochState {
     /// The nodes that have asked to join.
     #[serde(rename = "joins")]
     join_requests: BTreeMap<NodeName, JoinRequest>,
+    /// The peers that are trying to found an epoch with release 0.4.0.
+    older_founders: BTreeSet<NodeName>,
     /// The nodes that have reported that they run nothing, with the incarnation that reported it.
     #[serde(default)]
     #[serde(rename = "idle")]
@@ -190,6 +192,7 @@ impl EpochState {
 
     pub(crate) fn handle_peer_restart(&mut self, node: &NodeName) {
         self.idle_nodes.remove(node);
+        self.older_founders.remove(node);
         self.join_requests.remove(node);
         self.peer_resigned_epoch = None;
         self.peer_still_running = None;

@@ -152,7 +152,7 @@ impl EpochState {
         else {
             return;
         };
-        let echoed = echo.as_ref().is_some_and(|echo| echo.is_echo_of(&comparison.local_offer));
+        let echoed = echo.as_ref() == Some(&comparison.local_offer);
         let is_new = comparison.peer_offer.as_ref() != Some(&offer);
         if is_new || (echoed && !comparison.local_offer_echoed) {
             // Respond at once only to new information. If every offer got an immediate response, two nodes that reach

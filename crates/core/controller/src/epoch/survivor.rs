@@ -5,7 +5,7 @@ use crate::Severity;
 use crate::cluster::Cluster;
 use crate::context::ContextMut;
 use crate::epoch::evidence::{local_fault, takeover_policy};
-use crate::epoch::takeover::{TakeoverPermit, discard_unsupported_changes, force_epoch, release_lost_peer_resources};
+use crate::epoch::takeover::{TakeoverPermit, force_epoch, release_lost_peer_resources};
 use crate::epoch::voters::may_found_epoch;
 use crate::epoch::{EpochState, WaitCondition};
 use crate::fencing::Fencing;
@@ -261,7 +261,6 @@ fn continue_without_majority(
     let text = format!("Continuing without a majority (permit: {kind}): {reason}.");
     cx.fx.events.record_cause(cx.now, Severity::Warning, "permit", cx.cluster.local().clone(), text);
 
-    discard_unsupported_changes(cx.cluster);
     let mut entries = Vec::new();
     let state = cx.cluster.cluster_state().filter(|state| !state.node_order.is_empty());
     if state.is_none() {

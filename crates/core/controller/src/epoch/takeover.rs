@@ -27,7 +27,7 @@ pub(super) struct TakeoverPermit<'a> {
 impl TakeoverPermit<'_> {
     /// Returns the entry for this permit. `state` is the cluster state to which it will apply.
     pub(super) fn to_entry(&self, cluster: &Cluster, state: Option<&ClusterState>) -> Entry {
-        let (node, permit) = (self.peer.clone(), cluster.encode_permit(self.kind));
+        let (node, permit) = (self.peer.clone(), self.kind);
         let kept = state.filter(|_| self.keeps_data(cluster)).map(|state| state.data_users_on(&node));
         Entry::Forced { node, permit, node_silent: self.releases_all_resources, kept: kept.unwrap_or_default() }
     }
@@ -38,9 +38,9 @@ impl TakeoverPermit<'_> {
             && !releases_data(takeover_policy(cluster), self.kind, cluster.has_missed_writes(self.peer))
     }
 
-    /// Returns the entry that records who has confirmed that the peer is off, if the permit is stored as `fenced`.
+    /// Returns the entry that records who has confirmed that the peer is off, if the permit is `fenced`.
     pub(super) fn confirmation_entry(&self, cluster: &Cluster, fencing: &Fencing) -> Option<Entry> {
-        let is_fenced = cluster.encode_permit(self.kind) == PermitKind::Fenced;
+        let is_fenced = self.kind == PermitKind::Fenced;
         let confirmation = fencing.fencing_confirmation(cluster, self.peer).filter(|_| is_fenced)?.encode();
         let peer_state = cluster.cluster_state().and_then(|state| state.nodes.get(self.peer));
         let generation = peer_state.map(|node| node.generation).unwrap_or_default();
@@ -118,7 +118,6 @@ impl EpochState {
         permit: &TakeoverPermit<'_>,
     ) {
         let TakeoverPermit { peer, kind, reason, .. } = permit;
-        discard_unsupported_changes(cx.cluster);
 
         // The new epoch treats every accepted entry as decided, and one of them may have given data to the peer.
         let mut accepted = cx.cluster.cluster_state().cloned();
@@ -152,9 +151,13 @@ impl EpochState {
         self.peer_resigned_epoch = None;
     }
 
-    /// Replaces the explanation of why this node is waiting with a more specific one, if no heartbeat path is open or
-    /// the peer shows a sign of life.
+    /// Replaces the explanation of why this node is waiting with a more specific one, if a peer runs an older release,
+    /// no heartbeat path is open, or the peer shows a sign of life.
     pub(crate) fn refine_wait_reason(&mut self, cluster: &Cluster, now: Timestamp) {
+        if let Some(replacement) = self.older_founder_wait(cluster) {
+            let until = self.wait_condition.as_ref().and_then(|waiting| waiting.until);
+            self.wait_condition = Some(WaitCondition { until, ..replacement });
+        }
         let Some(waiting) = self.wait_condition.as_mut() else { return };
         let sign = || cluster.pair_peer().and_then(|peer| cluster.sign_of_life(now, &peer));
         if let Some(replacement) = cluster
@@ -167,19 +170,10 @@ impl EpochState {
     }
 }
 
-/// Discards the changes that this node has retained from an epoch whose protocol version it does not support. A new
-/// epoch would inherit that version.
-pub(super) fn discard_unsupported_changes(cluster: &mut Cluster) {
-    if cluster.replica().retained_wire_version().is_some_and(|version| !cluster.supports_version(version)) {
-        cluster.replica_mut().discard_retained();
-    }
-}
-
 /// Founds an epoch in which this node is the only voter, and whose first entries are `entries`.
 pub(super) fn force_epoch(cluster: &mut Cluster, lease: &mut Lease, permit: PermitKind, entries: Vec<Entry>) {
     let weight = cluster.cluster_state().map_or(0, |state| state.resources_active_on(cluster.local()).count() as u32);
-    let stored_permit = cluster.encode_permit(permit);
-    cluster.replica_mut().force_epoch(stored_permit, weight, entries);
+    cluster.replica_mut().force_epoch(permit, weight, entries);
     lease.set_confirmed();
 }
 

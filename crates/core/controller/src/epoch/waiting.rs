@@ -32,7 +32,7 @@ impl WaitCondition {
     }
 
     /// Creates a wait condition whose explanation already tells the operator what to do.
-    fn with_remedy(reason: String) -> WaitCondition {
+    pub(super) fn with_remedy(reason: String) -> WaitCondition {
         WaitCondition { includes_remedy: true, ..WaitCondition::new(reason) }
     }
 

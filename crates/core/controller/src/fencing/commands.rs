@@ -9,7 +9,7 @@ use crate::fencing::{DeviceTest, Fencing};
 use crate::lease::Lease;
 use crate::requests::{CommandGoal, CommandProposal, Requests};
 use hearth_api::Reply;
-use hearth_cib::{Capability, ClusterState, MemberState, NodeState};
+use hearth_cib::{ClusterState, Entry, MemberState};
 use hearth_membership::Liveness;
 use hearth_types::{MembershipGeneration, NodeName, ResourceId, Timestamp};
 use std::collections::BTreeSet;
@@ -35,10 +35,6 @@ fn resolve_peer(cluster: &Cluster, name: &str) -> Result<NodeName, Reply> {
 fn lost_generation(cluster: &Cluster, node: &NodeName) -> Option<MembershipGeneration> {
     let node_state = cluster.cluster_state()?.nodes.get(node)?;
     (node_state.member == MemberState::Lost || node_state.is_unclean_before_joining()).then_some(node_state.generation)
-}
-
-fn is_unclean_non_member(cluster: &Cluster, node: &NodeName) -> bool {
-    cluster.cluster_state().and_then(|state| state.nodes.get(node)).is_some_and(NodeState::is_unclean_before_joining)
 }
 
 impl Fencing {
@@ -216,7 +212,7 @@ impl Fencing {
             self.drill_targets.remove(&node);
             let confirmation = "its fence device confirmed a manual fence command".to_owned();
             if result.is_ok() && cx.cluster.is_majority_mode() && lost_generation(cx.cluster, &node).is_some() {
-                let entry = self.fenced_entry(cx.cluster, &node, confirmation, None);
+                let entry = self.fenced_entry(cx.cluster, &node, confirmation);
                 agreement.submit_entries(cx.cluster, entry.into_iter().collect());
             }
             for (token, since) in self.manual_requests.remove(&node).unwrap_or_default() {
@@ -344,32 +340,22 @@ impl Fencing {
     /// Builds the request that records an operator's confirmation that a lost node is off, in a cluster of three or
     /// more.
     pub(crate) fn confirm_off_request(
-        &self,
         cluster: &Cluster,
         requests: &mut Requests,
         node: NodeName,
         requester: &str,
     ) -> Result<CommandProposal, Reply> {
-        if lost_generation(cluster, &node).is_none() {
+        let Some((generation, state)) = lost_generation(cluster, &node).zip(cluster.cluster_state()) else {
             let reason = format!("{node} has not been declared lost, so its groups stay there");
             return Err(refused(reason, Some("see `hearth status`"), false));
-        }
+        };
 
         let (request, confirmation) = (requests.next_request(cluster), format!("confirmed by {requester}"));
-        let version = cluster.cluster_state().map_or(0, |state| state.wire_version);
-        let needed = if is_unclean_non_member(cluster, &node) {
-            Capability::CleanWhenOff.version()
-        } else {
-            Capability::Fencing.version()
-        };
-        let entry = self.fenced_entry(cluster, &node, confirmation.clone(), Some(request.clone()));
-        let Some(entry) = entry.filter(|_| needed == Capability::Fencing.version() || version >= needed) else {
-            let reason = format!("protocol version {version} is in use, and this command needs {needed}");
-            let help = format!("upgrade hearthd on every node (`hearth status` shows the versions), or start {node}");
-            return Err(refused(reason, Some(&help), false));
-        };
-
         let event = (Severity::Warning, "confirmed-off", node.to_string(), format!("{node} is off: {confirmation}."));
+        // An operator's confirmation covers the log up to now.
+        let up_to_index = state.applied;
+        let entry =
+            Entry::Fenced { node: node.clone(), generation, confirmation, up_to_index, request: Some(request.clone()) };
         Ok(CommandProposal { event: Some(event), ..CommandProposal::new(request, entry, CommandGoal::Off(node)) })
     }
 }

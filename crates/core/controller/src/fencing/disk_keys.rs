@@ -115,8 +115,7 @@ impl Fencing {
             }
 
             let keys = &mut self.disk_keys;
-            // The ids of registration commands count down from `u64::MAX`, so that other fence commands keep the ids
-            // that they have in older recordings.
+            // The ids of registration commands count down from `u64::MAX`, so that they never meet those of fences.
             let id = FenceId(u64::MAX - keys.command_count);
             keys.command_count += 1;
             keys.running_commands.insert(id, index);

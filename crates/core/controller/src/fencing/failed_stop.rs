@@ -7,7 +7,7 @@ use crate::context::{Context, ContextMut};
 use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::requests::Requests;
-use hearth_cib::{Capability, ClusterState, Entry, MemberState, ResourceState};
+use hearth_cib::{ClusterState, Entry, MemberState, ResourceState};
 use hearth_types::{GroupSpec, MembershipGeneration, NodeName, OnFail, OpAction, PermitKind, ResourceId, Timestamp};
 
 /// Returns the first resource on `node` that has a failed stop or a fatal failure, and cannot be released by lease
@@ -72,8 +72,6 @@ pub(crate) fn resource_requiring_fence<'a>(
 ) -> Option<&'a ResourceId> {
     let targets_node = |device: &hearth_config::FenceDevice| device.targets.contains_key(node);
     let resource = blocking_resource(cluster, state, node)?;
-    // With an older protocol version, the node with the failed stop could remain the DC and admit itself again.
-    let version_supports_fence = !cluster.is_majority_mode() || state.supports(Capability::Fencing);
 
     let node_state = state.nodes.get(node)?;
     let lost = node_state.member == MemberState::Lost;
@@ -91,7 +89,7 @@ pub(crate) fn resource_requiring_fence<'a>(
     let is_useful =
         lost || (!cluster.leaving().contains(node) && state.nodes.keys().any(|other| can_take_over(&other)));
     let has_device = cluster.fence_devices().iter().any(targets_node) || cluster.peer_has_own_fence_devices();
-    (has_device && is_useful && version_supports_fence).then_some(resource)
+    (has_device && is_useful).then_some(resource)
 }
 
 /// Explains in one sentence why `node` will be fenced, and which other resources that will stop.

@@ -6,9 +6,8 @@ use crate::fencing::Fencing;
 use crate::fencing::failed_stop::waits_for_fence;
 use crate::lease::Lease;
 use crate::requests::Requests;
-use hearth_cib::{Capability, ClusterState, Entry, MemberState, NodeState, RequestId};
-use hearth_types::{MembershipGeneration, NodeName, ResourceId, Timestamp};
-use std::collections::BTreeSet;
+use hearth_cib::{ClusterState, Entry, MemberState, NodeState};
+use hearth_types::{MembershipGeneration, NodeName, Timestamp};
 use std::time::Duration;
 
 impl Fencing {
@@ -53,7 +52,7 @@ impl Fencing {
             let entry = self
                 .fencing_confirmation(cluster, &node)
                 .filter(|_| same_generation && cluster.cluster_state().is_some_and(is_proof))
-                .and_then(|confirmation| self.fenced_entry(cluster, &node, confirmation.encode(), None));
+                .and_then(|confirmation| self.fenced_entry(cluster, &node, confirmation.encode()));
             let Some((entry, pending)) = entry.zip(cluster.state_with_pending()) else { continue };
 
             let active_count = |state: &ClusterState| state.resources_active_on(&node).count();
@@ -68,85 +67,12 @@ impl Fencing {
         }
     }
 
-    /// Returns the log entry that records a lost node as off in a cluster of three or more, or `None` if the protocol
-    /// version in use cannot express that.
-    ///
-    /// Protocol versions without the `Fenced` entry use a batch of two older statements instead. The first is the proof
-    /// of lease expiry for addresses, which makes the new owner probe them (R-TAKE-6). The second is the resignation of
-    /// a node without state. Together they clear exactly the flags that `Fenced` would, because a node that was off has
-    /// lost everything that it was running. An empty `Failback` entry carries the id of the operator's request.
-    pub(crate) fn fenced_entry(
-        &self,
-        cluster: &Cluster,
-        node: &NodeName,
-        confirmation: String,
-        request: Option<RequestId>,
-    ) -> Option<Entry> {
-        let state = cluster.cluster_state()?;
-        let node_state = state.nodes.get(node)?;
-        let (node, generation) = (node.clone(), node_state.generation);
-        if cluster.supports_fenced_permit() {
-            // An operator's confirmation covers the log up to now. A device's confirmation covers it only up to the
-            // fence command.
-            let up_to_index = if request.is_some() { state.applied } else { self.applied_at_command(&node) };
-            return Some(Entry::Fenced { node, generation, confirmation, up_to_index, request });
-        }
-
-        let is_address = |id: &&ResourceId| state.spec(id).is_some_and(|spec| spec.address().is_some());
-        let addresses: BTreeSet<ResourceId> = state.resources_active_on(&node).filter(is_address).cloned().collect();
-        let flagged_since_loss =
-            |id: &ResourceId| state.active_flag(id, &node).is_some_and(|flag| flag.0 > node_state.lost_at_index.0);
-        if !state.has_leases() || state.resources_active_on(&node).any(flagged_since_loss) {
-            return None;
-        }
-
-        let (incarnation, epoch) = (node_state.incarnation, state.epoch.clone());
-        let request_entry = request.map(|request| Entry::Failback { request, groups: Vec::new(), by: confirmation });
-        let proof = [
-            Entry::Leased { node: node.clone(), incarnation, epoch },
-            Entry::LeaseExpired { node: node.clone(), generation, addresses },
-            Entry::Resigned { node, generation },
-        ];
-        Some(Entry::Batch(request_entry.into_iter().chain(proof).collect()))
-    }
-
-    /// Returns a status warning for each node that was fenced but cannot be recorded as fenced, in a cluster of three
-    /// or more.
-    pub(crate) fn unrecorded_fence_warnings(&self, cluster: &Cluster) -> Vec<String> {
-        let Some(state) =
-            cluster.cluster_state().filter(|_| cluster.is_majority_mode() && !cluster.supports_fenced_permit())
-        else {
-            return Vec::new();
-        };
-
-        let version = state.wire_version;
-        let cannot_record =
-            |confirmation: String, node: &NodeName| self.fenced_entry(cluster, node, confirmation, None).is_none();
-        let is_waiting = |node: &&NodeName| {
-            self.fencing_confirmation(cluster, node)
-                .is_some_and(|confirmation| cannot_record(confirmation.encode(), node))
-                && needs_fence(state, node)
-        };
-        let text = |node: &NodeName| {
-            let reason = format!(
-                "protocol version {version} is in use, and failover after fencing needs {}",
-                Capability::Fencing.version()
-            );
-            format!("{node} was fenced, but its groups cannot fail over: {reason}. Start {node}.")
-        };
-        self.fences.keys().filter(is_waiting).map(text).collect()
-    }
-}
-
-/// Returns the node and the confirmation, if `entries` is the batch that replaces `Fenced` in older protocol versions.
-pub(crate) fn parse_legacy_fence_batch(entries: &[Entry]) -> Option<(&NodeName, &str)> {
-    let (confirmation, proof) = match entries {
-        [Entry::Failback { by, .. }, proof @ ..] => (by.as_str(), proof),
-        proof => ("its fence device has switched it off", proof),
-    };
-    match proof {
-        [Entry::Leased { .. }, Entry::LeaseExpired { .. }, Entry::Resigned { node, .. }] => Some((node, confirmation)),
-        _ => None,
+    /// Returns the log entry that records the fencing of a lost node in a cluster of three or more, or `None` for an unknown node.
+    pub(crate) fn fenced_entry(&self, cluster: &Cluster, node: &NodeName, confirmation: String) -> Option<Entry> {
+        let generation = cluster.cluster_state()?.nodes.get(node)?.generation;
+        // A device's confirmation covers the log only up to the fence command.
+        let up_to_index = self.applied_at_command(node);
+        Some(Entry::Fenced { node: node.clone(), generation, confirmation, up_to_index, request: None })
     }
 }
 

@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::resources::Resources;
-use hearth_cib::{Capability, ClusterState};
+use hearth_cib::ClusterState;
 use hearth_fencer::{FenceTimeSlots, TimeSlotInputs};
 use hearth_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -61,10 +61,10 @@ pub(crate) fn probing_begins_at(cluster: &Cluster) -> Option<Timestamp> {
 }
 
 /// Returns the value of [`TURN_ATTRIBUTE`], or `None` unless this node is one of a fenced pair.
-pub(crate) fn turn_attribute(cluster: &Cluster, state: &ClusterState) -> Option<String> {
+pub(crate) fn turn_attribute(cluster: &Cluster) -> Option<String> {
     let settings = &cluster.config().cluster;
     let has_claim = || cluster.knows_third_machine() && !settings.fencing.prefers_owner;
-    (settings.fencing.is_configured() && settings.nodes.len() == 2 && state.supports(Capability::FenceClaims))
+    (settings.fencing.is_configured() && settings.nodes.len() == 2)
         .then(|| if has_claim() { CLAIM } else { "second" }.to_owned())
 }
 

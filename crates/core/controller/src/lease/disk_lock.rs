@@ -11,7 +11,6 @@ use crate::context::Context;
 use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
-use hearth_cib::Capability;
 use hearth_types::{DiskLockHolder, DiskLockRequest, NodeName, PermitKind, Timestamp};
 use hearth_wire::Tiebreaker;
 use serde::{Deserialize, Serialize};
@@ -276,7 +275,7 @@ impl Lease {
 
     /// Returns the time since which this node has held the disk lock, or `None` if it does not hold it.
     pub(crate) fn disk_lock_held_since(&self, cluster: &Cluster, now: Timestamp) -> Option<Timestamp> {
-        let is_usable = self.disk_lock.command.is_some() && version_without_lock(cluster).is_none();
+        let is_usable = self.disk_lock.command.is_some();
         let is_favoured = self.tiebreaker_lease_end(cluster).is_some_and(|until| now < until);
         self.disk_lock.held_since.filter(|_| is_usable && is_favoured)
     }
@@ -291,10 +290,7 @@ impl Lease {
             return Some("there is no tiebreaker".to_owned());
         };
 
-        Some(if let Some(version) = version_without_lock(cluster) {
-            let remedy = "upgrade hearthd on both, and remove `wire_version` from ha.cf";
-            format!("protocol version {version} is in use, which has no disk lock (tiebreaker {device}); {remedy}")
-        } else if let Some(error) = &lock.error {
+        Some(if let Some(error) = &lock.error {
             format!("the tiebreaker {device} cannot be used: {error}")
         } else if lock.holder() == Some(DiskLockHolder::Peer) {
             format!("{peer} holds the disk lock on {device}")
@@ -348,11 +344,4 @@ impl Lease {
         self.disk_lock.command.clone_from(&new_command);
         cx.fx.out.push(Output::Tiebreaker { command: new_command });
     }
-}
-
-/// Returns the protocol version in use if it has no disk lock. A daemon on such a version does not stop when it loses the
-/// lock, and its watchdog is not in the cluster state (R-WIRE-6).
-fn version_without_lock(cluster: &Cluster) -> Option<u8> {
-    let version = cluster.cluster_state()?.wire_version;
-    (version < Capability::Watchdog.version()).then_some(version)
 }

@@ -106,7 +106,7 @@ impl Lease {
             voters: state
                 .map(|state| state.voters.iter().map(|voter| voter.name.clone()).collect())
                 .unwrap_or_default(),
-            wire_version: state.map(|state| state.wire_version),
+            wire_version: state.map(|_| cluster.version_in_use()),
             peers,
             quorum_report,
             write_counter: Some(cluster.local_write_counter()),

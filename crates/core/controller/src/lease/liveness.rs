@@ -4,7 +4,6 @@
 use crate::cluster::Cluster;
 use crate::cluster::acknowledgements::LocalRevocation;
 use crate::lease::Lease;
-use crate::resources::Resources;
 use hearth_types::{Index, NodeName, Timestamp};
 use hearth_wire::{Heartbeat, NodeStatus, PeerReport, QuorumReport, Revocation};
 use std::time::Duration;
@@ -97,26 +96,6 @@ impl Lease {
             revoked: cluster.revoked().iter().filter_map(revocation).collect(),
             epoch_age_ms: epoch_age.as_millis().min(u128::from(u32::MAX)) as u32,
         })
-    }
-
-    /// Abandons a cluster state whose protocol version this daemon does not support, and stops its resources. Runs
-    /// before any decision.
-    ///
-    /// The node does not found a new epoch either, or the downgraded half of the cluster would run alongside the other
-    /// half.
-    pub(crate) fn abandon_unsupported_epoch(&mut self, cluster: &mut Cluster, resources: &mut Resources) {
-        let Some(state) =
-            cluster.cluster_state().cloned().filter(|state| !cluster.supports_version(state.wire_version))
-        else {
-            return;
-        };
-
-        cluster.replica_mut().refuse_epoch(state.wire_version);
-
-        let mut shadow = state;
-        shadow.assignments.clear();
-        resources.set_shadow_state(Some(shadow));
-        self.confirmed = false;
     }
 
     /// Returns a node that reports that it cannot write, if the cluster is currently unable to decide anything.

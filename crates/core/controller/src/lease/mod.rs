@@ -1,7 +1,6 @@
 //! Decides whether this node may keep its resources, and until when. `rules.rs` holds the lease rules; this file
 //! collects their inputs.
 
-pub(crate) mod batched;
 mod boot_note;
 pub(crate) mod disk_lock;
 pub(crate) mod fence_slot;

@@ -3,7 +3,7 @@
 
 use crate::cluster::Cluster;
 use crate::cluster::address_names::address_list_contains;
-use hearth_cib::{Capability, ClusterState, Entry};
+use hearth_cib::{ClusterState, Entry};
 use hearth_ledger::Note;
 use hearth_types::{NodeName, Timestamp, with_clock_drift};
 use hearth_wire::Heartbeat;
@@ -75,9 +75,7 @@ fn unknown_peer_reset_delay(cluster: &Cluster, peer: &NodeName) -> Duration {
 /// state.
 pub(crate) fn peer_reset_time(cluster: &Cluster, peer: &NodeName) -> Option<Duration> {
     let state = cluster.cluster_state();
-    // Older protocol versions cannot record that a watchdog has fired (R-WIRE-6).
-    let is_supported = state.is_none_or(|state| state.supports(Capability::Watchdog));
-    let heartbeat = cluster.members().peer(peer).filter(|_| is_supported)?.last_heartbeat.as_ref();
+    let heartbeat = cluster.members().peer(peer)?.last_heartbeat.as_ref();
     let millis = match heartbeat.map(|heartbeat| heartbeat.watchdog.as_ref()) {
         Some(reported) => reported.filter(|armed| !crate::lease::watchdog::is_software_watchdog(armed))?.timeout_ms,
         None => match cluster.replica().peer_watchdog(peer) {

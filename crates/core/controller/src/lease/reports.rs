@@ -4,7 +4,7 @@ use crate::agreement::Agreement;
 use crate::cluster::Cluster;
 use crate::lease::Lease;
 use crate::resources::Resources;
-use hearth_cib::{Capability, Entry, MemberState};
+use hearth_cib::{Entry, MemberState};
 use hearth_types::Timestamp;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl Lease {
     /// Returns the log entry that reports the timeout or the loss of this node's hardware watchdog. Returns `None` if
     /// the cluster state is already up to date (R-LEASE-7, R-TAKE-2).
     pub(crate) fn watchdog_entry(&self, cluster: &Cluster) -> Option<Entry> {
-        let state = cluster.cluster_state().filter(|state| state.supports(Capability::Watchdog))?;
+        let state = cluster.cluster_state()?;
         let node = state.nodes.get(cluster.local())?;
         let timeout_ms = self.watchdog.hardware_reset_ms();
         // Only a failure of the device retracts the report. Being lost or unconfirmed does not disarm the watchdog.

@@ -5,11 +5,10 @@ use crate::Severity;
 use crate::admin::maintenance::maintenance_request;
 use crate::admin::move_groups::resolve_move;
 use crate::admin::node_list::{parse_node_change, reply_if_already_listed};
-use crate::admin::old_protocol::{RewriteCommand, leaves_resources_to_dc};
 use crate::admin::overrides::{override_request, resource_command, standby_command};
 use crate::admin::release::release_request;
 use crate::admin::review::ReloadPrecedence;
-use crate::admin::versions::{commit_version_request, history_reply, require_history_version};
+use crate::admin::versions::{commit_version_request, history_reply};
 use crate::admin::{
     MoveSpec, PROPAGATION_TIME, clear_request, event_subject, failback_request, maintenance, move_request,
     refused_as_witness, select_groups, writable_state,
@@ -58,7 +57,12 @@ impl Node {
             }
             Request::Clear { resource } => self.command_clear(now, token, resource.as_deref(), &requester),
             Request::Release { name } => self.command_release(now, token, &name, &requester),
-            Request::Reload { .. } | Request::Files { .. } | Request::Change { .. } => {
+            Request::Reload { .. }
+            | Request::Files { .. }
+            | Request::Change { .. }
+            | Request::Rewrite { .. }
+            | Request::NodeAdd { .. }
+            | Request::NodeRemove { .. } => {
                 // The driver reads the files, so it answers these requests itself and never passes them on.
                 self.fx.reply(token, refused("this hearthd has no configuration files".to_owned(), None, false), false);
             }
@@ -73,12 +77,7 @@ impl Node {
                     self.fx.reply(token, refusal, false);
                 }
             }
-            Request::NodeAdd { .. } | Request::NodeRemove { .. } => {
-                self.command_change_node_list(now, (token, false), &request, &requester)
-            }
-            Request::PrepareNodes { command } => {
-                self.command_change_node_list(now, (token, true), &command, &requester)
-            }
+            Request::PrepareNodes { command } => self.command_change_node_list(now, token, &command, &requester),
             Request::ConfirmOff { node } => self.command_fence_or_confirm_off(now, (token, true), &node, &requester),
             Request::AlertTest => send_test_alert(context!(self, now), token, &requester),
             Request::Maintenance { on, name, since, since_ms } => {
@@ -91,18 +90,15 @@ impl Node {
                 let command = writable_state(&self.cluster, &self.lease, &self.epoch)
                     .and_then(|state| standby_command((&self.dc, &self.cluster), state, node.as_deref(), on, force));
                 let proposal = command
-                    .and_then(|command| override_request(&mut self.requests, &self.cluster, command, wait, &requester));
+                    .map(|command| override_request(&mut self.requests, &self.cluster, command, wait, &requester));
                 self.submit_command(now, token, proposal);
             }
             Request::Resource { action, name, wait } => {
                 let command = writable_state(&self.cluster, &self.lease, &self.epoch)
                     .and_then(|state| resource_command(&self.cluster, state, action, &name));
                 let proposal = command
-                    .and_then(|command| override_request(&mut self.requests, &self.cluster, command, wait, &requester));
+                    .map(|command| override_request(&mut self.requests, &self.cluster, command, wait, &requester));
                 self.submit_command(now, token, proposal);
-            }
-            Request::Rewrite { before: previous_digest, text, previous: previous_text, .. } => {
-                self.command_rewrite(now, token, RewriteCommand { previous_digest, text, previous_text, requester })
             }
             Request::Move { name, from, to, wait } => {
                 self.command_move(now, token, (name, from, to, wait), &requester);
@@ -136,8 +132,7 @@ impl Node {
     fn answer_history(&mut self, token: u64, for_change: bool) {
         let state = match self.cluster.cluster_state().filter(|_| !for_change) {
             Some(state) => Ok(state),
-            None => writable_state(&self.cluster, &self.lease, &self.epoch)
-                .and_then(|state| require_history_version(&self.cluster).map(|()| state)),
+            None => writable_state(&self.cluster, &self.lease, &self.epoch),
         };
         let reply = state.map_or_else(|refusal| refusal, |state| history_reply(&self.cluster, &self.installer, state));
         self.fx.reply(token, reply, false);
@@ -145,10 +140,6 @@ impl Node {
 
     /// Handles `hearth stop --all`.
     fn command_stop_all(&mut self, now: Timestamp, token: u64, by: &str) {
-        let has_peers = self.cluster.members().peers().any(|(_, peer)| peer.is_alive());
-        if let Some(refusal) = require_history_version(&self.cluster).err().filter(|_| has_peers) {
-            return self.fx.reply(token, refusal, false);
-        }
         let by = format!("hearth stop --all by {by} on {}", self.cluster.local());
         self.cluster.begin_cluster_shutdown(&mut self.fx, now, by, Some(token));
     }
@@ -163,7 +154,7 @@ impl Node {
         }
     }
 
-    /// Moves groups away from this node (`hearth standby`), or to this node (`hearth takeover`).
+    /// Moves groups away from this node (`hb_standby`), or to this node (`hb_takeover`).
     fn command_handover(
         &mut self,
         now: Timestamp,
@@ -235,7 +226,7 @@ impl Node {
         );
     }
 
-    /// Handles `hearth release NODE|RESOURCE`.
+    /// Ends the quarantine of a node, or the hold on a resource.
     fn command_release(&mut self, now: Timestamp, token: u64, name: &str, by: &str) {
         let node = NodeName::new(name);
         if !self.cluster.config().cluster.nodes.contains(&node) {
@@ -286,43 +277,25 @@ impl Node {
             Some(Ok(())) => {}
             Some(Err(refusal)) => self.fx.reply(token, refusal, false),
             None => {
-                let proposal = writable_state(&self.cluster, &self.lease, &self.epoch)
-                    .and_then(|_| self.fencing.confirm_off_request(&self.cluster, &mut self.requests, node, by));
+                let proposal = writable_state(&self.cluster, &self.lease, &self.epoch).and_then(|_| {
+                    crate::fencing::Fencing::confirm_off_request(&self.cluster, &mut self.requests, node, by)
+                });
                 self.submit_command(now, token, proposal);
             }
         }
     }
 
-    /// Handles `hearth node add` and `hearth node remove`.
-    fn command_change_node_list(
-        &mut self,
-        now: Timestamp,
-        (token, only_prepares): (u64, bool),
-        request: &Request,
-        by: &str,
-    ) {
+    /// Prepares `hearth node add` and `hearth node remove`.
+    fn command_change_node_list(&mut self, now: Timestamp, token: u64, request: &Request, by: &str) {
         let change = parse_node_change(request);
         if let Some(reply) = change.as_ref().ok().and_then(|change| reply_if_already_listed(&self.cluster, change)) {
             return self.fx.reply(token, reply, false);
         }
         let state = writable_state(&self.cluster, &self.lease, &self.epoch);
         match change.and_then(|change| self.node_changes.validate_change(&self.cluster, state, change)) {
-            Ok(change) => self.node_changes.begin_command(&mut self.fx, now, (token, only_prepares), change, by),
+            Ok(change) => self.node_changes.begin_command(&mut self.fx, now, token, change, by),
             Err(refusal) => self.fx.reply(token, refusal, false),
         }
-    }
-
-    /// Handles `hearth configure load`, which replaces resources.crm by a new text. The current file must have the
-    /// digest `command.previous_digest`.
-    fn command_rewrite(&mut self, now: Timestamp, token: u64, command: RewriteCommand) {
-        let state = writable_state(&self.cluster, &self.lease, &self.epoch);
-        if let Err(refusal) =
-            self.rewriting.validate_rewrite(&self.cluster, state, command.previous_digest, &command.text)
-        {
-            return self.fx.reply(token, refusal, false);
-        }
-        let request = self.requests.next_request(&self.cluster);
-        self.rewriting.begin_rewrite(&mut self.cluster, &mut self.agreement, request, now, token, command);
     }
 
     /// Replies to the commands that have completed, and updates the clients that follow the timeline or the status.
@@ -370,10 +343,7 @@ impl Node {
 
         // The first configuration also sets the node list, so only the DC proposes it.
         let is_first = self.cluster.cluster_state().is_some_and(|state| state.node_order.is_empty());
-        if precedence.should_propose_files(&self.cluster, resources_differ)
-            && !is_first
-            && !leaves_resources_to_dc(&self.cluster)
-        {
+        if precedence.should_propose_files(&self.cluster, resources_differ) && !is_first {
             let entry = self.cluster.configuration_with_agreed_nodes();
             if !self.agreement.submit_entries(&mut self.cluster, vec![entry]) {
                 let text =

@@ -39,7 +39,6 @@ impl Node {
         earliest.add_evaluation(self.fencing.next_deadline(self.cluster.last_wake_at()), TimerKind::Operation);
         earliest.add_evaluation(self.fx.alerts.next_deadline(self.cluster.last_wake_at()), TimerKind::Operation);
         earliest.add_evaluation(self.node_changes.next_deadline(&self.cluster), TimerKind::Operation);
-        earliest.add_evaluation(self.rewriting.next_deadline(&self.cluster), TimerKind::Operation);
         earliest.add_evaluation(self.verifier.map(|verifier| verifier.next_check_at), TimerKind::Operation);
         earliest.add_evaluation(self.merger.next_deadline(), TimerKind::Operation);
         earliest.add_evaluation(shutdown_deadline(&self.cluster), TimerKind::Operation);
@@ -49,7 +48,6 @@ impl Node {
         earliest.add_evaluation(self.resources.attributes().next_deadline(&self.cluster), TimerKind::Log);
         earliest.add_evaluation(self.resources.node_check_deadline(&self.cluster), TimerKind::Operation);
         earliest.add_evaluation(self.resources.blocked_deadline(self.cluster.last_wake_at()), TimerKind::Operation);
-        earliest.add_evaluation(self.cluster.version_upgrade_deadline(), TimerKind::Log);
 
         // While the replicated log has no work, it needs no deadline of its own, and is ticked along with the
         // heartbeats.

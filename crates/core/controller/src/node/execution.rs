@@ -12,7 +12,7 @@ use crate::resources::adoption::advance_adoption;
 use crate::resources::{executor_policy, log_executor_event};
 use crate::verifier::RELOADING_ATTRIBUTE;
 use crate::{Output, Severity};
-use hearth_cib::{Capability, Entry, ReportKind};
+use hearth_cib::{Entry, ReportKind};
 use hearth_config::HeartbeatPath;
 use hearth_executor::{AddressChange, ExecutorInput, ExecutorOutput, OutgoingReport, Permissions};
 use hearth_types::{OpAction, OpResult, ResourceId, Timestamp};
@@ -28,12 +28,7 @@ impl Node {
         }
 
         let outputs = self.call_executor(now, [input]);
-        if self.cluster.graph().is_empty() {
-            // The recordings of earlier releases have one message for each of these reports.
-            outputs.into_iter().for_each(|output| self.handle_executor_output(now, output));
-        } else {
-            self.handle_executor_outputs(now, outputs);
-        }
+        self.handle_executor_outputs(now, outputs);
     }
 
     /// Passes the results of several operations to the executor.
@@ -105,7 +100,7 @@ impl Node {
     /// Publishes the faults that only this node can see, so that the status is the same on every node.
     pub(super) fn publish_local_faults(&mut self, now: Timestamp) {
         let (cluster, local) = (&self.cluster, self.cluster.local());
-        let Some(state) = cluster.cluster_state().filter(|state| state.supports(Capability::Attributes)) else {
+        let Some(state) = cluster.cluster_state() else {
             return;
         };
         // The cluster state accepts attributes only from the incarnation that it has admitted.
@@ -136,7 +131,7 @@ impl Node {
             hearth_forecast::CANNOT_FENCE_ATTRIBUTE,
             self.fencing.unfenceable_nodes(cluster),
         );
-        attributes.set_local_attribute(cluster, now, TURN_ATTRIBUTE, turn_attribute(cluster, state));
+        attributes.set_local_attribute(cluster, now, TURN_ATTRIBUTE, turn_attribute(cluster));
         attributes.set_local_attribute(cluster, now, hearth_forecast::CANNOT_LOCK_ATTRIBUTE, cannot_lock);
         attributes.set_local_attribute(cluster, now, LOCAL_SETTINGS_ATTRIBUTE, local_settings(cluster, state));
     }
@@ -165,11 +160,7 @@ impl Node {
             self.send_to_executor(now, peers);
         }
 
-        // The executor must start waiting for rewritten files before it sees a new cluster state, and may stop waiting
-        // only after it has seen that state.
-        let awaits_files = self.rewriting.is_writing(&self.cluster);
-        let was_waiting = self.resources.executor().context().awaits_files;
-        if let Some(context) = self.resources.changed_context_input(&self.cluster, awaits_files || was_waiting) {
+        if let Some(context) = self.resources.changed_context_input(&self.cluster) {
             self.send_to_executor(now, context);
         }
 
@@ -210,7 +201,7 @@ impl Node {
         if !self.fx.state_changed {
             advance_adoption(&mut self.agreement, &mut self.cluster, &mut self.fx, self.lease.term().is_valid_at(now));
         }
-        if let Some(context) = self.resources.changed_context_input(&self.cluster, awaits_files) {
+        if let Some(context) = self.resources.changed_context_input(&self.cluster) {
             self.send_to_executor(now, context);
         }
 

@@ -20,7 +20,6 @@ mod replication;
 
 use crate::admin::merge::MergeState;
 use crate::admin::node_list::NodeListChanges;
-use crate::admin::old_protocol::RewriteState;
 use crate::admin::review::ReloadPrecedence;
 use crate::admin::versions::{VersionInstaller, report_install_failure};
 use crate::agreement::Agreement;
@@ -62,8 +61,6 @@ pub(crate) struct Node {
     /// The changes to the node list that are in progress.
     pub node_changes: NodeListChanges,
     #[serde(default)]
-    pub rewriting: RewriteState,
-    #[serde(default)]
     pub installer: VersionInstaller,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verifier: Option<ChangeVerifier>,
@@ -91,33 +88,13 @@ impl Node {
             epoch: &self.epoch,
             dc: &self.dc,
             node_changes: &self.node_changes,
-            rewriting: &self.rewriting,
             fx: &self.fx,
         }
     }
 
     /// Handles one input: checks for a pause, applies the input, evaluates the consequences, and updates the deadlines.
-    pub(crate) fn handle(&mut self, now: Timestamp, mut input: Input) {
-        if let Input::IdleBatch(batch) = &input {
-            // A batch of heartbeats only restores bookkeeping. Anything that is due is evaluated with the next input.
-            let mut clock = self.cluster.last_wake_at();
-            for step in &batch.heartbeats {
-                let Some((at, link, message)) = self.lease.replay_batched_heartbeat(&mut self.cluster, *step) else {
-                    continue;
-                };
-                clock = clock.max(at);
-                if self.handle_packet(clock, link, message, at) {
-                    self.idle.end_idle();
-                }
-            }
-            self.lease.replay_timers(&mut self.cluster, batch);
-            return self.update_deadlines();
-        }
-
+    pub(crate) fn handle(&mut self, now: Timestamp, input: Input) {
         self.detect_pause(now);
-        if let Input::AddressProbeSent { resource } = &input {
-            input = Input::AddressProbesSent { resources: vec![resource.clone()] };
-        }
 
         // A copy of a heartbeat that arrives over another link changes only the statistics of that link.
         let is_heartbeat = matches!(input, Input::Packet { message: Message::Heartbeat(_), .. });
@@ -193,11 +170,7 @@ impl Node {
         let Node { cluster, lease, fx, .. } = self;
         match input {
             // `handle` has dealt with these inputs, because it needs to know whether they require an evaluation.
-            Input::Packet { .. }
-            | Input::AddressProbesSent { .. }
-            | Input::AddressProbeSent { .. }
-            | Input::Watched { .. } => {}
-            Input::IdleBatch(_) => {}
+            Input::Packet { .. } | Input::AddressProbesSent { .. } | Input::Watched { .. } => {}
             Input::ThirdMachinesProbed(result) => cluster.handle_third_machine_round(now, result),
             Input::PacketsRefused { link, reason, source, count } => {
                 cluster.handle_refused_packets(fx, now, link, reason, source, count)
@@ -272,10 +245,6 @@ impl Node {
             Input::StartWaiting { resource, reason } => self.resources.set_check_response(resource, reason),
             Input::WatchMembers(members) => self.resources.watch_members(members),
             Input::Address(report) => self.resources.on_address_report(context!(self, now), report),
-            Input::NodeListChanged { id, result } => {
-                self.rewriting.handle_write_result(context!(self, now), id, &result);
-                self.node_changes.handle_task_result(&self.cluster, &mut self.agreement, id, result);
-            }
             Input::Planned { number } => self.dc.handle_placement_done(number),
             Input::Deadline => {}
             Input::HeartbeatRepeated { original, number, sequence } => {
@@ -455,7 +424,7 @@ impl Node {
         }
 
         self.node_changes.advance_command(context!(self, now), &mut self.agreement);
-        self.install_agreed_files(now);
+        self.install_agreed_files();
         self.resources.notify_hooks(context!(self, now), self.lease.confirmed());
         self.advance_shutdown(now);
     }

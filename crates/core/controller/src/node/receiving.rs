@@ -198,6 +198,11 @@ impl Node {
                 LogMessage::Diverged { offer, echo } => self.epoch.handle_divergence_offer(from, offer, echo),
                 LogMessage::Founding(_)
                     if self.cluster.has_no_epoch() && !self.epoch.may_consent_to_founding(&self.cluster) => {}
+                LogMessage::Founding(message)
+                    if self.cluster.has_no_epoch() && self.cluster.replica().is_from_older_founder(&message) =>
+                {
+                    self.epoch.note_older_founder(from)
+                }
                 message => {
                     if matches!(&message, LogMessage::Offer { state } if self.cluster.is_superseded_by(state)) {
                         self.rejoin_with_new_identity(now, "older than this node's latest admission to the cluster");
@@ -248,15 +253,6 @@ impl Node {
                 }
             }
             PeerMessage::Encrypted(payload) => self.fx.out.push(Output::FromPeer { node: from.clone(), payload }),
-            PeerMessage::ListRequest(request) => {
-                self.node_changes.handle_request(&self.cluster, &mut self.agreement, from, request)
-            }
-            PeerMessage::ListResponse { incarnation, number, commit, result }
-                if incarnation == self.cluster.incarnation() =>
-            {
-                self.node_changes.handle_response(from, number, commit, result);
-            }
-            PeerMessage::ListResponse { .. } => {}
             PeerMessage::WantsToLeave => {
                 if self.cluster.set_leaving(from, true) {
                     let has_resources = self.cluster.cluster_state().is_some_and(|state| {

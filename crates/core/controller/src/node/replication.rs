@@ -156,11 +156,8 @@ impl Node {
     }
 
     /// Brings this node's files up to date with the cluster state.
-    pub(super) fn install_agreed_files(&mut self, now: Timestamp) {
+    pub(super) fn install_agreed_files(&mut self) {
         // This node's files may hold the change that the merge is about to restore.
-        if !self.merger.is_merging() {
-            self.rewriting.advance_rewrite(context!(mut self, now), &mut self.agreement);
-        }
         if !self.cluster.replica().has_unmerged_changes() {
             self.installer.install_latest_version(&self.cluster, &self.lease, &mut self.fx);
         }
@@ -180,14 +177,17 @@ impl Node {
         if !self.cluster.is_dc() || self.cluster.cannot_write() || !self.lease.confirmed() {
             self.cluster.forget_proposals();
             self.dc.forget_plans();
-            self.cluster.postpone_version_upgrade();
             return;
+        }
+
+        if self.cluster.cluster_state().is_some_and(ClusterState::needs_upgrade) {
+            // The planner and the executors rely on the rules of the baseline version, which the next epoch has (R-WIRE-6).
+            return self.cluster.replica_mut().renew_epoch();
         }
 
         self.cluster.begin_proposals();
         if self.cluster.replica().is_stuck() {
             // A proposal could not be decided now, so proposing resumes when the log makes progress again.
-            self.cluster.postpone_version_upgrade();
             return;
         }
 
@@ -196,7 +196,7 @@ impl Node {
         evaluate_losses(context!(mut self, now), &self.requests, &self.lease, &mut self.fencing, &self.epoch);
         propose_refused_peer_reports(&mut self.cluster, &self.epoch);
         self.epoch.propose_diverged_nodes_unclean(context!(mut self, now));
-        self.cluster.propose_version_upgrade(now);
+        self.cluster.propose_version_upgrade();
         propose_graph(&mut self.cluster);
         self.dc.propose_connectivity(&mut self.cluster, now);
         remove_leaving_nodes(&mut self.cluster);

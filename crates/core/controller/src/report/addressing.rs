@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::report::summary::{Headline, join_names};
 use crate::resources::addressing::{AnycastStatus, anycast_attribute, probe_port_attribute};
 use hearth_api::{AttributeScope, GroupHealth, GroupView, Health, RunState, Status};
-use hearth_cib::{Capability, ClusterState};
+use hearth_cib::ClusterState;
 use hearth_config::ProviderConfig;
 use hearth_scheduler::{ProviderStatus, provider_attribute};
 use hearth_types::NodeName;
@@ -14,10 +14,9 @@ use std::net::IpAddr;
 /// stored in the cluster state and must not change.
 pub(crate) const LOCAL_SETTINGS_ATTRIBUTE: &str = "local-settings";
 
-/// Returns the digest of this node's local settings, which it publishes as a node attribute. Older daemons publish no
-/// digest, so `None` is returned while an older protocol version is in use.
+/// Returns the digest of this node's local settings, which it publishes as a node attribute. Returns `None` for a witness.
 pub(crate) fn local_settings(cluster: &Cluster, state: &ClusterState) -> Option<String> {
-    let is_compared = state.supports(Capability::Verification) && !state.model.is_witness(cluster.local());
+    let is_compared = !state.model.is_witness(cluster.local());
     hearth_config::local_settings_digest(cluster.config())
         .filter(|_| is_compared)
         .map(|digest| format!("{digest:016x}"))

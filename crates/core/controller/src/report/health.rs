@@ -3,7 +3,7 @@
 
 use crate::cluster::Cluster;
 use hearth_api::{GroupHealth, GroupView, RunState};
-use hearth_cib::{Capability, ClusterState};
+use hearth_cib::ClusterState;
 use hearth_scheduler::{Demand, Plan};
 use hearth_types::GroupSpec;
 use std::collections::BTreeSet;
@@ -35,7 +35,7 @@ pub(super) fn assess_group_health(cluster: &Cluster, state: &ClusterState, plan:
 
 /// Returns true if an online node has not reported the first result of a check of the group yet.
 fn awaits_check(cluster: &Cluster, state: &ClusterState, group: &GroupSpec) -> bool {
-    let checks = cluster.graph().checks().get(&group.id).filter(|_| state.supports(Capability::Attributes));
+    let checks = cluster.graph().checks().get(&group.id);
     let reports = |node: &&hearth_types::NodeName| {
         state.is_admitted(node)
             && !state.model.is_witness(node)

@@ -116,7 +116,7 @@ impl ReportContext<'_> {
             epoch: state.map(|state| EpochStatus {
                 name: state.epoch.to_string(),
                 voters: state.voters.iter().map(|voter| voter.name.to_string()).collect(),
-                permit: self.cluster.permit().map(|permit| self.cluster.decode_permit(permit).to_string()),
+                permit: self.cluster.permit().map(|permit| permit.to_string()),
             }),
             applied: self.cluster.replica().decided_index().0,
             protocol_version: state.map(|state| state.wire_version),
@@ -258,7 +258,6 @@ impl ReportContext<'_> {
         notes.extend(self.cluster.cluster_state().and_then(crate::admin::merge::conflict_note));
         notes.extend(self.cluster.node_list_note());
         notes.extend(self.cluster.unlisted_notes(now));
-        notes.extend(self.fencing.unrecorded_fence_warnings(self.cluster));
         notes.extend(self.cluster.wire_version_note());
 
         let (refusals, max_age) = (self.cluster.wire_versions(), summary::max_refusal_age(self.cluster));

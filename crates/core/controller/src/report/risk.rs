@@ -29,7 +29,8 @@ impl ReportContext<'_> {
     /// Returns the headline of a cluster without an outage.
     pub(super) fn risk_headline(&self, now: Timestamp, status: &Status, forecast: &Forecast) -> Headline {
         let running = self.describe_running_groups(status);
-        let problem = describe_unclean_nodes(status)
+        let problem = (self.cluster.local_incompatibility().map(|reason| format!("Nothing can fail over: {reason}.")))
+            .or_else(|| describe_unclean_nodes(status))
             .or_else(|| describe_unwritable_nodes(status))
             .or_else(|| self.describe_offline_nodes(now, status, forecast))
             .or_else(|| {
@@ -135,8 +136,7 @@ impl ReportContext<'_> {
         let is_shut_down = |node: &&NodeView| {
             node.shut_down || (is_alive(node) && self.cluster.has_announced_exit(&NodeName::new(&node.name)))
         };
-        let is_unfenced =
-            cluster_state.permit.map(|permit| self.cluster.decode_permit(permit)) == Some(PermitKind::Unfenced);
+        let is_unfenced = cluster_state.permit == Some(PermitKind::Unfenced);
 
         let (state, remedy) = if self.cluster.describe_any_refused_peer(now).is_some() {
             // The sentence about the refusal precedes this one, and has the remedy.

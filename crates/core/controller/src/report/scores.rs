@@ -1,4 +1,4 @@
-//! Completes the answer of `hearth why` and `hearth why-not` for resources.crm: clones as a whole, and the scores.
+//! Completes the answer of `hearth why` for resources.crm: clones as a whole, and the scores.
 
 use crate::report::view::ReportContext;
 use crate::requests::names::NameTarget;

@@ -1,7 +1,6 @@
 //! A read-only view of all components of a node's controller, from which reports are built.
 
 use crate::admin::node_list::NodeListChanges;
-use crate::admin::old_protocol::RewriteState;
 use crate::agreement::Agreement;
 use crate::cluster::Cluster;
 use crate::dc::Dc;
@@ -24,7 +23,6 @@ pub(crate) struct ReportContext<'a> {
     pub epoch: &'a EpochState,
     pub dc: &'a Dc,
     pub node_changes: &'a NodeListChanges,
-    pub rewriting: &'a RewriteState,
     pub fx: &'a Effects,
 }
 
@@ -37,7 +35,7 @@ impl ReportContext<'_> {
         let (cluster, agreement, requests) = (self.cluster.clone(), self.agreement.clone(), self.requests.clone());
         let (resources, lease, fencing) = (self.resources.clone(), self.lease.clone(), self.fencing.clone());
         let (epoch, dc, node_changes) = (self.epoch.clone(), self.dc.clone(), self.node_changes.clone());
-        let (rewriting, fx) = (self.rewriting.clone(), self.fx.clone());
+        let fx = self.fx.clone();
         move || {
             read(ReportContext {
                 cluster: &cluster,
@@ -49,7 +47,6 @@ impl ReportContext<'_> {
                 epoch: &epoch,
                 dc: &dc,
                 node_changes: &node_changes,
-                rewriting: &rewriting,
                 fx: &fx,
             })
         }

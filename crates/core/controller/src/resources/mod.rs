@@ -326,15 +326,11 @@ impl Resources {
         (!self.executor.has_graph(graph, digest)).then(|| ExecutorInput::Graph { graph: graph.clone(), digest })
     }
 
-    /// Returns the executor input that states whether this node is releasing resources, waiting for files or adopting.
+    /// Returns the executor input that states whether this node is releasing or adopting resources.
     /// Returns `None` if that is unchanged.
-    pub(crate) fn changed_context_input(
-        &self,
-        cluster: &Cluster,
-        awaits_files: bool,
-    ) -> Option<ExecutorInput<'static>> {
+    pub(crate) fn changed_context_input(&self, cluster: &Cluster) -> Option<ExecutorInput<'static>> {
         let is_releasing = cluster.shutdown().is_some() || cluster.cluster_state().is_none();
-        let context = NodeContext { is_releasing, awaits_files, is_adopting: cluster.adoptions().is_in_progress() };
+        let context = NodeContext { is_releasing, is_adopting: cluster.adoptions().is_in_progress() };
         (context != self.executor.context()).then_some(ExecutorInput::Context(context))
     }
 

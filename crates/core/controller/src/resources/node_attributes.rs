@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::effects::refused;
 use hearth_api::{AttributeScope, AttributeView, Reply};
-use hearth_cib::{AttributeChange, AttributeOwner, Capability, ClusterState, Entry, MAX_ATTRIBUTE_BYTES};
+use hearth_cib::{AttributeChange, AttributeOwner, ClusterState, Entry, MAX_ATTRIBUTE_BYTES};
 use hearth_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -154,9 +154,9 @@ impl PendingAttributes {
         !self.state_if_pending(cluster).is_some_and(lacks_change)
     }
 
-    /// Returns the cluster state, or `None` if no change is pending or the protocol version has no attributes.
+    /// Returns the cluster state, or `None` if no change is pending.
     fn state_if_pending<'a>(&self, cluster: &'a Cluster) -> Option<&'a ClusterState> {
-        cluster.cluster_state().filter(|state| state.supports(Capability::Attributes) && !self.waiting.is_empty())
+        cluster.cluster_state().filter(|_| !self.waiting.is_empty())
     }
 
     /// Returns all attributes as this node knows them: those in the cluster state, overlaid with the pending changes
@@ -285,9 +285,8 @@ impl PendingAttributes {
 
     /// Sends this node's private attributes to `peer`.
     pub(crate) fn send_private_attributes(&self, cluster: &Cluster, agreement: &mut Agreement, peer: &NodeName) {
-        let is_supported = cluster.supports(Capability::Attributes);
         if let Some(private) =
-            self.private.get(cluster.local()).filter(|_| is_supported && *peer != *cluster.local()).cloned()
+            self.private.get(cluster.local()).filter(|_| !cluster.has_no_epoch() && *peer != *cluster.local()).cloned()
         {
             agreement.send_to(cluster, peer, &PeerMessage::PrivateAttributes(private));
         }

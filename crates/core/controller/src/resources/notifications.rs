@@ -21,7 +21,7 @@ use crate::resources::Resources;
 use crate::resources::merged_notices::{can_merge_notices, merged_variables};
 use crate::resources::notify_variables::{InstanceTransition, clone_instances, implied_stops, ocf_operation_name};
 use crate::{Output, Severity};
-use hearth_cib::{Capability, ClusterState};
+use hearth_cib::ClusterState;
 use hearth_executor::LocalState;
 use hearth_types::{
     Incarnation, Instance, NodeName, NotifyList, OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpResult, OpTimeouts,
@@ -310,10 +310,11 @@ impl Resources {
     fn advance_outgoing_notice(&mut self, cx: &mut Context<'_>, agreement: &mut Agreement, index: usize) -> bool {
         let (cluster, now) = (cx.cluster, cx.now);
         let mut outgoing = self.notices.outgoing[index].clone();
-        let supports_notify = cluster.supports(Capability::Attributes);
         let incarnation_of = |node: &NodeName| match *node == *cluster.local() {
             true => Some(cluster.incarnation()),
-            false => cluster.members().peer(node).filter(|peer| supports_notify && peer.is_alive())?.incarnation,
+            false => {
+                cluster.members().peer(node).filter(|peer| !cluster.has_no_epoch() && peer.is_alive())?.incarnation
+            }
         };
 
         let is_new = outgoing.unacknowledged.is_none();

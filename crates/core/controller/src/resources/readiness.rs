@@ -66,7 +66,7 @@ impl Resources {
         }
     }
 
-    /// Brings the attributes up to date. Does nothing before the driver's first report, which older recordings lack.
+    /// Brings the attributes up to date. Does nothing before the driver's first report.
     pub(crate) fn publish_readiness(&mut self, cluster: &Cluster, state: &ClusterState, now: Timestamp) {
         let (Some(readiness), local) = (&mut self.readiness, cluster.local()) else { return };
         let shorten = |reason: &str| Some(shorten_text(reason, MAX_REASON_CHARS));

@@ -88,19 +88,6 @@ fn a_change_of_an_unmanaged_resource_does_not_count_as_a_reload_in_progress() {
     }
 }
 
-/// Harm: the cluster state arrives before the file that makes the changed resource unmanaged.
-#[test]
-fn a_changed_definition_waits_for_its_configuration_files() {
-    let mut fixture = running_with_graph(ORDER_CONSTRAINT);
-    fixture.handle(ExecutorInput::Context(NodeContext { awaits_files: true, ..NodeContext::default() }));
-    fixture.configure_model(model_with_args("port=2"));
-    fixture.load_graph("primitive one Dummy meta is-managed=false");
-    fixture.handle(ExecutorInput::Context(NodeContext::default()));
-    assert_eq!(fixture.run_and_take_actions(SEVERAL_MONITOR_PERIODS), NO_ACTIONS);
-    fixture.load_graph("");
-    assert_eq!(fixture.run_and_take_actions(SEVERAL_MONITOR_PERIODS), ["reload one"]);
-}
-
 /// Harm: a database that an administrator has stopped for a repair is started again.
 #[test]
 fn a_resource_stopped_by_an_operator_stays_stopped_until_management_resumes() {

@@ -1,7 +1,7 @@
 //! Groups that Hearth must stop in maintenance, and that return to their node (R-TAKE-10).
 
 use crate::fixture::*;
-use hearth_cib::{Capability, Entry, MaintenanceRequest, MaintenanceSubject};
+use hearth_cib::{Entry, MaintenanceRequest, MaintenanceSubject};
 use hearth_types::{OpOutcome, ResourceId};
 use std::time::Duration;
 
@@ -16,7 +16,6 @@ fn set_maintenance(fixture: &mut ExecutorFixture, subject: &MaintenanceSubject, 
 
 fn running_in_maintenance(subject: &MaintenanceSubject) -> ExecutorFixture {
     let mut fixture = ExecutorFixture::with_running_groups(&["/srv db"]);
-    fixture.cluster_state.wire_version = Capability::ReturnInMaintenance.version();
     fixture.enable_stop_all_on_lease_loss();
     set_maintenance(&mut fixture, subject, true);
     fixture.run_and_take_actions(SETTLE_TIME);

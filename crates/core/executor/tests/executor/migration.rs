@@ -1,7 +1,7 @@
 //! Tests of a node as the source or the target of a live migration (R-TAKE-11).
 
 use crate::fixture::*;
-use hearth_cib::{Capability, Entry, Report, ReportKind};
+use hearth_cib::{Entry, Report, ReportKind};
 use hearth_types::*;
 
 const VM_RESOURCE: &str = "ocf:heartbeat:VirtualDomain";
@@ -36,7 +36,6 @@ fn migration_failed_report() -> ReportKind {
 fn source_node() -> ExecutorFixture {
     let mut fixture = ExecutorFixture::probed(&[VM_RESOURCE]);
     fixture.apply_entry(Entry::Noop);
-    fixture.cluster_state.wire_version = Capability::Migration.version();
     fixture.assign(VM_RESOURCE);
     fixture.run_until_idle();
     fixture.op_history.clear();
@@ -47,7 +46,6 @@ fn source_node() -> ExecutorFixture {
 /// Returns a node to which the peer is migrating the virtual machine.
 fn target_node() -> ExecutorFixture {
     let mut fixture = ExecutorFixture::probed(&[VM_RESOURCE]);
-    fixture.cluster_state.wire_version = Capability::Migration.version();
     fixture.apply_entry(Entry::Assign { group: VM_RESOURCE.into(), node: PEER_NODE.into(), reason: "test".into() });
     apply_peer_report(&mut fixture, ReportKind::Started);
     fixture.op_history.clear();

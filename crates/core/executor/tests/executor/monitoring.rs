@@ -1,7 +1,7 @@
 //! Tests of recurring monitors, and of the probes for resources that should not be running on this node.
 
 use crate::fixture::{ALL_PERMISSIONS, ExecutorFixture, LOCAL_NODE, NO_PERMISSIONS, resource_model, resource_spec};
-use hearth_cib::{Capability, Entry, MaintenanceRequest, MaintenanceSubject, RequestId};
+use hearth_cib::{Entry, MaintenanceRequest, MaintenanceSubject, RequestId};
 use hearth_executor::{ExecutorInput, LocalState};
 use hearth_types::*;
 use std::time::Duration;
@@ -66,7 +66,6 @@ fn maintenance_cancels_the_drivers_monitor() {
     fixture.delegates_monitors = true;
     fixture.assign("web");
     fixture.run_until_idle();
-    fixture.cluster_state.wire_version = Capability::Maintenance.version();
     let request = RequestId { origin: LOCAL_NODE.into(), incarnation: fixture.incarnation, number: 1 };
     let author = MaintenanceRequest { by: "root".into(), since: "noon".into(), since_ms: 1 };
     fixture.apply_entry(Entry::Maintain { request, subject: MaintenanceSubject::All, is_enabled: true, author });

@@ -21,9 +21,8 @@ fn on_fail_policy(id: &str, action: OpAction, response: OnFail) -> ExecutorInput
 }
 
 /// Returns a node on which the start of `db`, the first of two members, has just failed.
-fn after_failed_start(response: OnFail, wire_version: u8) -> ExecutorFixture {
+fn after_failed_start(response: OnFail) -> ExecutorFixture {
     let mut fixture = ExecutorFixture::probed(&["db web"]);
-    fixture.cluster_state.wire_version = wire_version;
     fixture.handle(on_fail_policy("db", OpAction::Start, response));
     fixture.assign("db");
     fixture.op_history.clear();
@@ -34,7 +33,6 @@ fn after_failed_start(response: OnFail, wire_version: u8) -> ExecutorFixture {
 /// Returns a node on which the stop of `db` has just failed.
 fn after_failed_stop(response: OnFail) -> ExecutorFixture {
     let mut fixture = ExecutorFixture::with_running_groups(&["db"]);
-    fixture.cluster_state.wire_version = NEWEST_WIRE_VERSION;
     fixture.handle(on_fail_policy("db", OpAction::Stop, response));
     fixture.unassign("db");
     fixture.op_history.clear();
@@ -45,7 +43,6 @@ fn after_failed_stop(response: OnFail) -> ExecutorFixture {
 /// Returns a node on which the promotion (`Start`) or demotion (`Stop`) of `disk` has just failed.
 fn after_failed_role_change(action: OpAction, response: OnFail) -> ExecutorFixture {
     let mut fixture = ExecutorFixture::probed(&["disk@a", PROMOTED_ROLE]);
-    fixture.cluster_state.wire_version = NEWEST_WIRE_VERSION;
     fixture.load_graph("clone disks disk meta promotable=true");
     fixture.handle(on_fail_policy(PROMOTED_ROLE, action, response));
     fixture.assign("disk@a");
@@ -74,7 +71,7 @@ fn recorded_status(fixture: &ExecutorFixture, id: &str, action: OpAction) -> (bo
 
 #[test]
 fn an_ignored_start_failure_is_logged_and_the_next_member_starts() {
-    let mut fixture = after_failed_start(OnFail::Ignore, NEWEST_WIRE_VERSION);
+    let mut fixture = after_failed_start(OnFail::Ignore);
     assert_eq!(fixture.run_and_take_actions(Duration::ZERO), ["start web"]);
     assert_eq!(fixture.count_events(hearth_executor::ResourceEventKind::StartFailed), 1);
     assert!(fixture.cluster_state.is_started(&"db".into(), &LOCAL_NODE.into()));
@@ -84,7 +81,7 @@ fn an_ignored_start_failure_is_logged_and_the_next_member_starts() {
 /// start.
 #[test]
 fn a_blocked_start_is_not_cleaned_up_until_it_is_cleared() {
-    let mut fixture = after_failed_start(OnFail::Block, NEWEST_WIRE_VERSION);
+    let mut fixture = after_failed_start(OnFail::Block);
     assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), NO_ACTIONS);
     assert_eq!(recorded_status(&fixture, "db", OpAction::Start), (true, 1));
     fixture.restart_daemon();
@@ -98,23 +95,10 @@ fn a_blocked_start_is_not_cleaned_up_until_it_is_cleared() {
     assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["start db", "start web"]);
 }
 
-/// Harm: the log contains a report type that an older daemon cannot read.
-#[test]
-fn a_failed_start_uses_the_old_report_format_before_wire_version_6() {
-    let mut fixture = after_failed_start(OnFail::Block, 5);
-    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop db"]);
-    assert!(
-        !fixture.describe_reports().iter().any(|report| report.contains("ActionFailed")),
-        "{:?}",
-        fixture.describe_reports()
-    );
-    assert_eq!(recorded_status(&fixture, "db", OpAction::Start), (false, 1));
-}
-
 /// Harm: a node that cannot be fenced keeps a resource that does not start there.
 #[test]
 fn a_start_that_waits_for_fencing_is_given_up_after_its_second_failure() {
-    let mut fixture = after_failed_start(OnFail::Fence, NEWEST_WIRE_VERSION);
+    let mut fixture = after_failed_start(OnFail::Fence);
     assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop db"]);
     assert_eq!(recorded_status(&fixture, "db", OpAction::Start), (true, 1));
     while !fixture.pending_ops().contains(&"start db".to_owned()) {

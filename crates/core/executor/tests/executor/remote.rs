@@ -26,9 +26,8 @@ fn apply_peer_report(fixture: &mut ExecutorFixture, id: &str, kind: ReportKind) 
 }
 
 /// Returns a node on which `local` is running, while the peer runs `remote`.
-fn running_on_two_nodes(local: &str, remote: &str, wire_version: u8) -> ExecutorFixture {
+fn running_on_two_nodes(local: &str, remote: &str) -> ExecutorFixture {
     let mut fixture = ExecutorFixture::probed(&["disk", "app"]);
-    fixture.cluster_state.wire_version = wire_version;
     fixture.apply_entry(Entry::Assign { group: remote.into(), node: PEER_NODE.into(), reason: "test".into() });
     apply_peer_report(&mut fixture, remote, ReportKind::Started);
     fixture.load_graph(ORDER_CONSTRAINT);
@@ -44,7 +43,7 @@ fn disk_state(fixture: &ExecutorFixture) -> ResourceState {
 /// Harm: a file server is restarted under the application that has it mounted on another node.
 #[test]
 fn a_failed_resource_is_restarted_after_its_remote_dependent_has_stopped() {
-    let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+    let mut fixture = running_on_two_nodes("disk", "app");
     fixture.fail_monitor("disk");
     assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), [""; 0]);
     assert_eq!(fixture.wait_reason("disk"), Some(format!("it is waiting for app to stop on {PEER_NODE}")));
@@ -55,7 +54,7 @@ fn a_failed_resource_is_restarted_after_its_remote_dependent_has_stopped() {
 
 #[test]
 fn a_changed_resource_is_reported_as_stale_and_not_as_failed() {
-    let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+    let mut fixture = running_on_two_nodes("disk", "app");
     let mut changed = resource_model(&["disk", "app"]);
     changed.groups[0].resources[0].agent = "another".into();
     fixture.configure_model(changed);
@@ -69,7 +68,7 @@ fn a_changed_resource_is_reported_as_stale_and_not_as_failed() {
 /// although the resource that it depends on was restarted.
 #[test]
 fn a_silent_peer_is_not_waited_for_and_its_dependent_is_restarted_later() {
-    let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+    let mut fixture = running_on_two_nodes("disk", "app");
     fixture.handle(ExecutorInput::Peers(BTreeMap::new()));
     fixture.fail_monitor("disk");
     assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), RESTART_ACTIONS);
@@ -79,18 +78,10 @@ fn a_silent_peer_is_not_waited_for_and_its_dependent_is_restarted_later() {
     assert_eq!(disk_state(&fixture), ResourceState::Started);
 }
 
-/// Harm: an older DC does not stop the dependent, and the restart waits for ever.
-#[test]
-fn before_wire_version_6_a_restart_waits_for_no_other_node() {
-    let mut fixture = running_on_two_nodes("disk", "app", 5);
-    fixture.fail_monitor("disk");
-    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), RESTART_ACTIONS);
-}
-
 /// Harm: after a power failure an application starts because the cluster state still shows its disk as started.
 #[test]
 fn resource_states_from_before_a_peer_rebooted_are_ignored() {
-    let mut fixture = running_on_two_nodes("app", "disk", NEWEST_WIRE_VERSION);
+    let mut fixture = running_on_two_nodes("app", "disk");
     let peers = |incarnation| ExecutorInput::Peers([(PEER_NODE.into(), Incarnation(incarnation))].into());
     fixture.handle(peers(23));
     fixture.fail_monitor("app");
@@ -120,7 +111,7 @@ fn change_definition(fixture: &mut ExecutorFixture, constraint: &str, id: &str) 
 /// Harm: one change restarts two resources, and the faster node ignores their optional order.
 #[test]
 fn a_restart_waits_for_the_peer_to_report_whether_its_dependent_restarts() {
-    let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+    let mut fixture = running_on_two_nodes("disk", "app");
     change_definition(&mut fixture, "order o Optional: disk app", "disk");
     assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), [""; 0]);
     assert_eq!(fixture.wait_reason("disk"), Some(format!("it is waiting for app to stop on {PEER_NODE}")));
@@ -132,7 +123,7 @@ fn a_restart_waits_for_the_peer_to_report_whether_its_dependent_restarts() {
 #[test]
 fn a_restart_keeps_an_optional_order_after_a_restart_on_the_peer() {
     for report in [ReportKind::Started, ReportKind::Outlook(Some(ActionForecast::Stalled))] {
-        let mut fixture = running_on_two_nodes("app", "disk", NEWEST_WIRE_VERSION);
+        let mut fixture = running_on_two_nodes("app", "disk");
         fixture.load_graph("order o Optional: disk app");
         apply_peer_report(&mut fixture, "disk", ReportKind::Stale);
         fixture.fail_monitor("app");
@@ -146,7 +137,7 @@ fn a_restart_keeps_an_optional_order_after_a_restart_on_the_peer() {
 #[test]
 fn a_restart_waits_for_a_remote_start_unless_that_would_deadlock() {
     for (symmetrical, expected) in [(false, &[][..]), (true, &RESTART_ACTIONS[..])] {
-        let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+        let mut fixture = running_on_two_nodes("disk", "app");
         change_definition(
             &mut fixture,
             &format!("order o Mandatory: app:start disk:stop symmetrical={symmetrical}"),
@@ -161,7 +152,7 @@ fn a_restart_waits_for_a_remote_start_unless_that_would_deadlock() {
 /// counts as started.
 #[test]
 fn a_stopping_predecessor_does_not_count_as_started() {
-    let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+    let mut fixture = running_on_two_nodes("disk", "app");
     apply_peer_report(&mut fixture, "app", ReportKind::Stopped);
     fixture.unassign("disk");
     fixture.deliver_reports();
@@ -173,21 +164,10 @@ fn a_stopping_predecessor_does_not_count_as_started() {
     assert_eq!(disk_state(&fixture), ResourceState::Started);
 }
 
-/// Harm: during an upgrade, the older daemons tell the operator that a resource is being restarted although it is stopping.
-#[test]
-fn before_wire_version_7_a_planned_stop_is_reported_only_when_it_has_ended() {
-    let mut fixture = running_on_two_nodes("disk", "app", 6);
-    apply_peer_report(&mut fixture, "app", ReportKind::Stopped);
-    fixture.unassign("disk");
-    fixture.deliver_reports();
-    assert_eq!(fixture.pending_ops(), ["stop disk"]);
-    assert_eq!(disk_state(&fixture), ResourceState::Started);
-}
-
 #[test]
 fn a_planned_stop_waits_for_a_remote_start_even_if_that_has_been_withdrawn() {
     for is_withdrawn in [false, true] {
-        let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+        let mut fixture = running_on_two_nodes("disk", "app");
         fixture.load_graph("order o Optional: app:start disk:stop symmetrical=false");
         apply_peer_report(&mut fixture, "app", ReportKind::Stopped);
         fixture.apply_entry(Entry::Assign { group: "app".into(), node: PEER_NODE.into(), reason: "test".into() });
@@ -204,7 +184,7 @@ fn a_planned_stop_waits_for_a_remote_start_even_if_that_has_been_withdrawn() {
 /// Harm: the report of a restart stops the managed dependents, although an unmanaged one prevents that restart.
 #[test]
 fn a_restart_is_not_announced_while_a_remote_dependent_is_unmanaged() {
-    let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+    let mut fixture = running_on_two_nodes("disk", "app");
     fixture.load_graph(&format!("primitive app Dummy meta is-managed=false\n{ORDER_CONSTRAINT}"));
     let mut changed = resource_model(&["disk", "app"]);
     changed.groups[0].resources[0].agent = "another".into();
@@ -219,7 +199,7 @@ fn a_restart_is_not_announced_while_a_remote_dependent_is_unmanaged() {
 
 #[test]
 fn a_start_does_not_rely_on_a_remote_predecessor_that_is_about_to_stop() {
-    let mut fixture = running_on_two_nodes("app", "disk", NEWEST_WIRE_VERSION);
+    let mut fixture = running_on_two_nodes("app", "disk");
     fixture.load_graph("order o Mandatory: disk app symmetrical=false");
     fixture.unassign("disk");
     fixture.fail_monitor("app");

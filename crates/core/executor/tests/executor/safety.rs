@@ -5,7 +5,7 @@
 use crate::fixture::{
     ALL_PERMISSIONS, ExecutorFixture, LOCAL_NODE, NO_PERMISSIONS, PEER_NODE, group_spec, resource_model, resource_spec,
 };
-use hearth_cib::{Capability, Entry, ReportKind, ResourceState};
+use hearth_cib::{Entry, ReportKind, ResourceState};
 use hearth_executor::{ExecutorInput, ExecutorOutput, LocalState, Permissions, ResourceEventKind};
 use hearth_types::*;
 use std::time::Duration;
@@ -397,12 +397,8 @@ fn a_forced_stop_counts_as_stopped_and_is_logged() {
     });
     let text = text.unwrap_or_default();
     assert!(text.contains("stopped by force") && text.contains("it did not end within 20 s"), "{text}");
-    // The oldest wire version has no report for a forced stop, so none is sent (R-WIRE-6).
-    assert!(
-        !node.describe_reports().iter().any(|report| report.contains("StopForced")),
-        "{:?}",
-        node.describe_reports()
-    );
+    let reports = node.describe_reports();
+    assert!(reports.iter().any(|report| report.starts_with("web StopForced")), "{reports:?}");
     node.deliver_reports();
     assert!(node.cluster_state.active_flag(&"web".into(), &LOCAL_NODE.into()).is_none());
 }
@@ -412,7 +408,6 @@ fn a_forced_stop_counts_as_stopped_and_is_logged() {
 #[test]
 fn a_forced_stop_during_a_restart_is_reported() {
     let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web"]);
-    node.cluster_state.wire_version = Capability::FailureExpiry.version();
     node.sync_state();
     node.running_resources.remove(&"web".into());
     node.advance_time(Duration::from_secs(10));

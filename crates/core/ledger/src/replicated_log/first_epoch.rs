@@ -16,10 +16,15 @@ impl ReplicatedLog {
 
         // Apply the current node list again. A reload is ignored while a proposal for the old list is accepted, but
         // that proposal may have been abandoned since.
-        self.founding.reconfigure(self.params.nodes.clone(), self.params.digest);
+        self.founding.reconfigure(self.params.nodes.clone(), self.params.founding_digest());
         let (nonce, mut outputs) = (self.peek_nonce().0, Vec::new());
         self.founding.poll(now, reachable, has_waited, nonce, &mut outputs);
         self.process_founding_outputs(nonce, outputs);
+    }
+
+    /// Returns true if `message` is the attempt of release 0.4.0 to found an epoch with this node's settings.
+    pub fn is_from_older_founder(&self, message: &FoundingMessage) -> bool {
+        matches!(message, FoundingMessage::Prepare { digest, .. } if *digest == self.params.digest)
     }
 
     pub(super) fn handle_founding(&mut self, from: &NodeName, message: FoundingMessage) {

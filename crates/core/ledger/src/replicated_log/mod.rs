@@ -12,8 +12,8 @@ use crate::paxos::{Paxos, PaxosInit};
 use crate::retained::RetainedChanges;
 use crate::storage::{EpochLog, Journal, JournalLine, LogItem};
 use crate::write_counters::WriteCounters;
-use hearth_cib::{Capability, ClusterState, Entry, Rejection};
-use hearth_types::{EpochName, Index, NodeIdentity, NodeName};
+use hearth_cib::{ClusterState, Entry, Rejection};
+use hearth_types::{BASELINE_WIRE_VERSION, EpochName, Index, NodeIdentity, NodeName};
 use omnipaxos::messages::Message;
 use omnipaxos::util::LogEntry;
 use serde::{Deserialize, Serialize};
@@ -40,6 +40,14 @@ pub struct LogParams {
     pub retry_interval: Duration,
     /// The seed for the nonces in epoch names.
     pub seed: u64,
+}
+
+impl LogParams {
+    /// Returns the digest that the founders of an epoch must share. It differs from that of release 0.4.0, because each
+    /// founder builds the first cluster state itself, and that release builds another one (R-WIRE-6).
+    fn founding_digest(&self) -> u64 {
+        self.digest ^ u64::from(BASELINE_WIRE_VERSION)
+    }
 }
 
 /// An output of the log. Outputs must take effect in order.
@@ -201,7 +209,7 @@ impl ReplicatedLog {
             params.local.clone(),
             durable.identity,
             params.nodes.clone(),
-            params.digest,
+            params.founding_digest(),
             durable.acceptor_state.clone(),
             durable.abandoned_epochs.clone(),
             params.retry_interval,
@@ -241,7 +249,7 @@ impl ReplicatedLog {
     pub fn reconfigure(&mut self, nodes: Vec<NodeName>, digest: u64) {
         self.params.nodes.clone_from(&nodes);
         self.params.digest = digest;
-        self.founding.reconfigure(nodes, digest);
+        self.founding.reconfigure(nodes, self.params.founding_digest());
     }
 
     /// Stops the replica after a failed write has left the disk in an unknown state. Until the daemon restarts, the
@@ -305,20 +313,22 @@ impl ReplicatedLog {
         let Some(paxos) = self.paxos.as_mut() else { return false };
         let accepted = paxos.append(LogItem(entry.into()));
         self.compact_if_needed();
-        if self.cluster_state().is_some_and(|state| state.supports(Capability::SharedMessages)) {
-            // No entry is decided before another voter has responded. The message stays in omnipaxos until the next
-            // drain, so that consecutive proposals share it, and cost the other voters one write.
-            self.flush_writes();
-        } else {
-            self.apply_decided();
-        }
+        // No entry is decided before another voter has responded. The message stays in omnipaxos until the next drain,
+        // so that consecutive proposals share it, and cost the other voters one write.
+        self.flush_writes();
         accepted
     }
 
     fn compact_if_needed(&mut self) {
-        if self.applied_count >= MAX_EPOCH_ENTRIES && self.is_dc() {
-            let voters = self.voters().to_vec();
-            self.change_voters(voters);
+        if self.applied_count >= MAX_EPOCH_ENTRIES {
+            self.renew_epoch();
+        }
+    }
+
+    /// Ends the epoch, and begins one with the same voters and an empty log. Does nothing unless this node is the DC.
+    pub fn renew_epoch(&mut self) {
+        if self.is_dc() {
+            self.change_voters(self.voters().to_vec());
         }
     }
 

@@ -9,3 +9,4 @@ mod founding_table;
 mod members;
 mod roles;
 mod serialization;
+mod upgrade;

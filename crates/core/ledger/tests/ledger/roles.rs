@@ -8,6 +8,9 @@ use hearth_types::{EpochName, Incarnation, Index, NodeIdentity, NodeName, Permit
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+/// The digest of the node list, as founding messages carry it.
+const FOUNDING_DIGEST: u64 = 1 ^ hearth_types::BASELINE_WIRE_VERSION as u64;
+
 const NODE_NAMES: [&str; 2] = ["a", "b"];
 
 fn node_name(node: usize) -> NodeName {
@@ -242,7 +245,7 @@ const MESSAGE_KINDS: usize = 13;
 fn peer_messages(cluster: &RoleFixture) -> Vec<(&'static str, LogMessage)> {
     let (local_epoch, from) = (cluster.epoch(), node_name(1 - cluster.node_under_test));
     let round = (9, from.clone());
-    let proposal = |epoch| FoundingProposal { epoch, voters: vec![voter(0), voter(1)], digest: 1 };
+    let proposal = |epoch| FoundingProposal { epoch, voters: vec![voter(0), voter(1)], digest: FOUNDING_DIGEST };
     let paxos = |epoch: &EpochName| {
         let mut other = RoleFixture::with_two_voters();
         let node = 1 - cluster.node_under_test;
@@ -278,7 +281,10 @@ fn peer_messages(cluster: &RoleFixture) -> Vec<(&'static str, LogMessage)> {
     vec![
         ("paxos of our epoch", paxos(&local_epoch)),
         ("paxos of another epoch", paxos(&epoch(40))),
-        ("found: prepare", LogMessage::Founding(FoundingMessage::Prepare { round: round.clone(), digest: 1 })),
+        (
+            "found: prepare",
+            LogMessage::Founding(FoundingMessage::Prepare { round: round.clone(), digest: FOUNDING_DIGEST }),
+        ),
         (
             "found: prepare, another list",
             LogMessage::Founding(FoundingMessage::Prepare { round: round.clone(), digest: 2 }),

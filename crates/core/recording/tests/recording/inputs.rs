@@ -1,9 +1,7 @@
 //! Tests that every kind of input survives a round trip through a recording.
 
 use hearth_api::Request;
-use hearth_controller::{
-    AddressChange, BatchedHeartbeat, Carrier, HeartbeatBatch, Input, SlotRead, TiebreakerResponse,
-};
+use hearth_controller::{AddressChange, Carrier, Input, SlotRead, TiebreakerResponse};
 use hearth_recording::{Checksum, InitialState, Record, RecordingHead, RecordingReader, RecordingWriter};
 use hearth_types::{
     AlertId, DiskLockHolder, FenceId, Incarnation, LinkId, MessageNumber, NodeName, OpId, OpOutcome, OpResult,
@@ -13,7 +11,7 @@ use hearth_wire::{Message, PacketErrorKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const LAST_CHECKED_KIND: usize = 56;
+const LAST_CHECKED_KIND: usize = 53;
 
 /// Returns the index of an input's kind in [`sample_inputs`]. A new kind must be added to both.
 fn kind_index(input: &Input) -> usize {
@@ -25,55 +23,52 @@ fn kind_index(input: &Input) -> usize {
         Input::AddressInterface { .. } => 4,
         Input::PingAnswered { .. } => 5,
         Input::OpFinished(_) => 6,
-        Input::AddressProbeSent { .. } => 7,
-        Input::AddressProbeAnswered { .. } => 8,
-        Input::AddressProbeFailed { .. } => 9,
-        Input::PeerAnswered { .. } => 10,
-        Input::AddressChanged { .. } => 11,
-        Input::GateChecked { .. } => 12,
-        Input::Persisted { .. } => 13,
-        Input::PersistFailed { .. } => 14,
-        Input::Request { .. } => 15,
-        Input::PeerAddress { .. } => 16,
-        Input::ClientDisconnected { .. } => 17,
-        Input::Reconfigured(_) => 18,
-        Input::Deadline => 19,
-        Input::Shutdown { .. } => 20,
-        Input::FenceFinished { .. } => 21,
-        Input::WatchdogStatus(_) => 22,
-        Input::AlertFinished { .. } => 23,
-        Input::NodeListChanged { .. } => 24,
-        Input::SlotRead(_) => 25,
-        Input::TiebreakerRead(_) => 26,
-        Input::SelfFenceStatus(_) => 27,
-        Input::Listening(_) => 28,
-        Input::PeerRefused { .. } => 29,
-        Input::ProcessExited { .. } => 30,
-        Input::Watched { .. } => 31,
-        Input::AddressProbesSent { .. } => 32,
-        Input::AlignHeartbeat { .. } => 33,
-        Input::Planned { .. } => 34,
-        Input::HeartbeatRepeated { .. } => 35,
-        Input::IdleBatch(_) => 36,
-        Input::FenceTimeouts(_) => 37,
-        Input::WallClock { .. } => 38,
-        Input::ForeignAddresses(_) => 39,
-        Input::Installed { .. } => 40,
-        Input::InstallFailed { .. } => 41,
-        Input::ToPeer { .. } => 42,
-        Input::CheckResult { .. } => 43,
-        Input::HookFailed { .. } => 44,
-        Input::Address(_) => 45,
-        Input::DiskHung(_) => 46,
-        Input::WatchMembers(_) => 47,
-        Input::Condition { .. } => 48,
-        Input::OpsFinished { .. } => 49,
-        Input::Readiness(_) => 50,
-        Input::StartWaiting { .. } => 51,
-        Input::InstallFinished { .. } => 52,
-        Input::ReadinessUnknown => 53,
-        Input::ThirdMachinesProbed(_) => 54,
-        Input::ProbedByPeer => 55,
+        Input::AddressProbeAnswered { .. } => 7,
+        Input::AddressProbeFailed { .. } => 8,
+        Input::PeerAnswered { .. } => 9,
+        Input::AddressChanged { .. } => 10,
+        Input::GateChecked { .. } => 11,
+        Input::Persisted { .. } => 12,
+        Input::PersistFailed { .. } => 13,
+        Input::Request { .. } => 14,
+        Input::PeerAddress { .. } => 15,
+        Input::ClientDisconnected { .. } => 16,
+        Input::Reconfigured(_) => 17,
+        Input::Deadline => 18,
+        Input::Shutdown { .. } => 19,
+        Input::FenceFinished { .. } => 20,
+        Input::WatchdogStatus(_) => 21,
+        Input::AlertFinished { .. } => 22,
+        Input::SlotRead(_) => 23,
+        Input::TiebreakerRead(_) => 24,
+        Input::SelfFenceStatus(_) => 25,
+        Input::Listening(_) => 26,
+        Input::PeerRefused { .. } => 27,
+        Input::ProcessExited { .. } => 28,
+        Input::Watched { .. } => 29,
+        Input::AddressProbesSent { .. } => 30,
+        Input::AlignHeartbeat { .. } => 31,
+        Input::Planned { .. } => 32,
+        Input::HeartbeatRepeated { .. } => 33,
+        Input::FenceTimeouts(_) => 34,
+        Input::WallClock { .. } => 35,
+        Input::ForeignAddresses(_) => 36,
+        Input::Installed { .. } => 37,
+        Input::InstallFailed { .. } => 38,
+        Input::ToPeer { .. } => 39,
+        Input::CheckResult { .. } => 40,
+        Input::HookFailed { .. } => 41,
+        Input::Address(_) => 42,
+        Input::DiskHung(_) => 43,
+        Input::WatchMembers(_) => 44,
+        Input::Condition { .. } => 45,
+        Input::OpsFinished { .. } => 46,
+        Input::Readiness(_) => 47,
+        Input::StartWaiting { .. } => 48,
+        Input::InstallFinished { .. } => 49,
+        Input::ReadinessUnknown => 50,
+        Input::ThirdMachinesProbed(_) => 51,
+        Input::ProbedByPeer => 52,
     }
 }
 
@@ -123,7 +118,6 @@ fn sample_inputs(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<I
             duration: Duration::from_nanos(number),
             remark: number.is_multiple_of(2).then(|| "SIGKILL sent to web".into()),
         }),
-        Input::AddressProbeSent { resource: resource.clone() },
         Input::AddressProbeAnswered { resource: resource.clone(), hardware: text.clone(), is_echo: flag },
         Input::AddressProbeFailed { resource: resource.clone(), error: text.clone() },
         Input::PeerAnswered { node: node.clone(), hardware: maybe_text.clone(), is_echo: flag },
@@ -162,10 +156,6 @@ fn device_kinds(text: String, request_number: u64, flag: bool) -> Vec<Input> {
             result: if flag { Ok(text.clone()) } else { Err(text.clone()) },
             duration: Duration::from_nanos(request_number),
         },
-        Input::NodeListChanged {
-            id: request_number,
-            result: if flag { Ok(request_number) } else { Err(text.clone()) },
-        },
         Input::SlotRead(if flag {
             let pill_sender = Some(text.clone());
             Ok(SlotRead { began_at: at, timeout: Duration::from_nanos(request_number), pill_sender })
@@ -194,18 +184,6 @@ fn device_kinds(text: String, request_number: u64, flag: bool) -> Vec<Input> {
             number: MessageNumber(request_number),
             sequence: request_number,
         },
-        Input::IdleBatch(HeartbeatBatch {
-            heartbeats: vec![
-                BatchedHeartbeat::Sent(Timestamp(request_number)),
-                BatchedHeartbeat::Received(
-                    Timestamp(request_number),
-                    LinkId(1),
-                    (request_number, request_number / 2, request_number / 3, 7),
-                ),
-            ],
-            gate_ticked_at: flag.then_some(Timestamp(request_number)),
-            ..HeartbeatBatch::default()
-        }),
         Input::FenceTimeouts(
             [(text.clone(), [("off".to_owned(), Duration::from_nanos(request_number))].into())].into(),
         ),
@@ -278,9 +256,11 @@ proptest! {
             let mut kinds = sample_inputs(text.clone(), number, bytes.clone(), flag);
             kinds.extend(device_kinds(text.clone(), number, flag));
             kinds.extend(later_sample_inputs(text, number, bytes));
-            if let Some(Input::Reconfigured(config)) = kinds.get_mut(18) {
-                // Keys are not recorded.
-                config.keys = Default::default();
+            for kind in &mut kinds {
+                if let Input::Reconfigured(config) = kind {
+                    // Keys are not recorded.
+                    config.keys = Default::default();
+                }
             }
             kinds
         }).collect();

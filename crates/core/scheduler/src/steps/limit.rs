@@ -5,7 +5,7 @@ use super::messages::provisional_reason;
 use super::{Planner, StepError, wait_reason};
 use crate::Cause;
 use crate::obstacles::NodeObstacles;
-use crate::targets::{GroupTarget, supports_partial_groups};
+use crate::targets::GroupTarget;
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::Entry;
@@ -33,8 +33,7 @@ impl Planner<'_> {
     /// Returns how many of a group's leading members should be running now.
     pub(super) fn group_extent(&self, group: &GroupSpec, target: &GroupTarget) -> GroupExtent {
         if let Some((position, reason)) = self.first_held_member(group, target) {
-            let member_count = if supports_partial_groups(&self.cluster_state) { position } else { 0 };
-            return GroupExtent { member_count, reason: Some(reason) };
+            return GroupExtent { member_count: position, reason: Some(reason) };
         }
 
         let member_count = target.members;
@@ -91,7 +90,7 @@ impl Planner<'_> {
     /// Withdraws the members after the first `staying`, which must wait for `reason`. The awaited action may itself be waiting for
     /// their stop.
     pub(super) fn withdraw_later_members(&mut self, group: &GroupSpec, staying: usize, reason: &str) {
-        if staying < self.assigned_members(group) && supports_partial_groups(&self.cluster_state) {
+        if staying < self.assigned_members(group) {
             let _ = self.set_member_limit(group, &GroupExtent { member_count: staying, reason: Some(reason.into()) });
         }
     }

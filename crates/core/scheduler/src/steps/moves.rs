@@ -3,7 +3,7 @@
 use super::{NodeChoice, Planner, StepError, conditions, wait_reason};
 use crate::Cause;
 use crate::obstacles::{NodeObstacles, Obstacle};
-use crate::targets::{GroupTarget, permitted_members, supports_partial_groups};
+use crate::targets::{GroupTarget, permitted_members};
 use alloc::format;
 use alloc::string::{String, ToString};
 use hearth_cib::Entry;
@@ -59,9 +59,7 @@ impl Planner<'_> {
         current: &NodeName,
     ) -> (String, Option<String>) {
         let obstacle = self.obstacle_on_node(group, current);
-        let is_whole_or_none = !supports_partial_groups(&self.cluster_state);
         let extent = (target.node.as_ref() == Some(current)).then(|| self.group_extent(group, target));
-        let extent = extent.filter(|extent| extent.member_count > 0 || !is_whole_or_none);
 
         let kept = extent.as_ref().map_or(0, |extent| extent.member_count);
         let stop_blocker = self.pending_before_stop(group, current, kept);

@@ -16,7 +16,7 @@ use crate::{Cause, LiveView};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_cib::{Capability, ClusterState};
+use hearth_cib::ClusterState;
 use hearth_model::{PlacementUnit, Score};
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
@@ -101,12 +101,6 @@ pub(crate) fn predict_targets(state: &ClusterState, view: &LiveView) -> Targets 
 /// A member count that means all members of a group.
 const ALL_MEMBERS: usize = usize::MAX;
 
-/// Returns true if the cluster can run part of a group. With older protocol versions, a group runs as a whole or not at
-/// all.
-pub(crate) fn supports_partial_groups(state: &ClusterState) -> bool {
-    state.supports(Capability::Overrides)
-}
-
 /// Returns the number of leading members that no operator has disabled or is restarting.
 pub(crate) fn permitted_members(state: &ClusterState, group: &GroupSpec) -> usize {
     let enabled = state.overrides.enabled_members(group);
@@ -133,7 +127,6 @@ impl PlacementContext<'_> {
     ) -> GroupTarget {
         // The cluster state may be newer than this node's file and have more members.
         let is_whole = placed >= unit.enabled_members(&self.model.defaults).len();
-        let node_index = node_index.filter(|_| is_whole || supports_partial_groups(self.cluster_state));
         let group = self.cluster_state.model.group(id).filter(|_| node_index.is_some());
         let permitted = group.map_or(0, |group| permitted_members(self.cluster_state, group));
         let enabled = group.map_or(0, |group| self.cluster_state.overrides.enabled_members(group).len());

@@ -5,7 +5,6 @@
 //! long as the moves so far are consistent with that placement.
 
 use super::facts::{PlacementAssumptions, PlacementContext};
-use super::supports_partial_groups;
 use crate::score::{Arrangement, Occupancy, UnitPlacement, converge};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
@@ -205,13 +204,7 @@ impl PlacementContext<'_> {
         if unit.is_fence_device() {
             return Occupancy::default();
         }
-        let needed = if supports_partial_groups(self.cluster_state) {
-            0
-        } else {
-            unit.enabled_members(&self.model.defaults).len()
-        };
-        let nodes = placement.nodes.iter().zip(&placement.members).filter(|(_, members)| **members >= needed);
-        let mut nodes: Vec<usize> = nodes.map(|(node, _)| *node).collect();
+        let mut nodes = placement.nodes.clone();
         if !self.is_numbered(unit) {
             nodes.dedup();
         }

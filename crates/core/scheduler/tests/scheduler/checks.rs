@@ -1,14 +1,13 @@
 //! Tests how node checks influence the placement of a group of haresources.
 
 use crate::story::Scenario;
-use hearth_cib::{AttributeChange, AttributeOwner, Capability, Entry, RequestId};
+use hearth_cib::{AttributeChange, AttributeOwner, Entry, RequestId};
 use hearth_model::graph::{Graph, NodeCheck, NodePriority};
 use hearth_types::NodeName;
 
 fn cluster_with_check(is_required: bool) -> Scenario {
     let mut scenario = Scenario::default();
     ["nodes a b", "group a web", "reload", "join a b"].into_iter().for_each(|fact| scenario.apply(fact));
-    scenario.cluster_state.wire_version = hearth_types::NEWEST_WIRE_VERSION;
     let check = NodeCheck { attribute: "proxy".into(), is_required, schedule: Default::default() };
     scenario.view.model.graph = Graph::default().with_checks([("web".into(), vec![check])].into());
     scenario
@@ -102,16 +101,6 @@ fn a_blocked_port_delays_a_failback_but_no_failover() {
     scenario.apply("failback all");
     assert_eq!(settle_and_get_owner(&mut scenario).as_deref(), Some("b"));
     assert_eq!(report_check_result(&mut scenario, "b", Some("no")).as_deref(), Some("a"));
-}
-
-/// Harm: a new cluster keeps an old protocol version until all nodes have joined, and the group runs nowhere until then.
-#[test]
-fn group_does_not_wait_for_check_results_under_an_old_protocol_version() {
-    for is_required in [true, false] {
-        let mut scenario = cluster_with_check(is_required);
-        scenario.cluster_state.wire_version = Capability::Attributes.version() - 1;
-        assert_eq!(settle_and_get_owner(&mut scenario).as_deref(), Some("a"));
-    }
 }
 
 fn cluster_with_priorities(bases: [u8; 2], weight: i16, preempts: [bool; 2]) -> Scenario {

@@ -65,26 +65,18 @@ fn version_2_encodes_the_same_heartbeat_in_fewer_bytes() {
     assert!(sizes[1] + 40 < sizes[0], "{sizes:?}");
 }
 
-/// R-WIRE-6: a daemon that is limited to version 1 sends nothing newer, and reports newer packets with a remedy.
+/// R-WIRE-6: release 0.4.0 sends packets of version 1 while it has no cluster state.
 #[test]
-fn a_key_ring_limited_to_an_old_version_rejects_newer_packets() {
-    let message = Message::Heartbeat(sample_heartbeat_v2().into());
-    let (old, new) = (test_key_ring("home", 1).with_max_version(1), test_key_ring("home", 1));
+fn a_key_ring_opens_version_1_and_rejects_newer_packets_with_a_remedy() {
+    let (message, key_ring) = (Message::Heartbeat(sample_heartbeat_v2().into()), test_key_ring("home", 1));
     let mut packet = vec![];
-    old.seal(2, LinkId(1), &message, &mut packet).expect("fits");
-    assert_eq!(new.open(&packet), Ok((LinkId(1), message.clone())), "written in version 1");
-    assert_eq!(packet[4], 1);
+    key_ring.seal(1, LinkId(1), &message, &mut packet).expect("fits");
+    assert_eq!((packet[4], key_ring.open(&packet)), (1, Ok((LinkId(1), message))));
 
-    new.seal(2, LinkId(1), &message, &mut packet).expect("fits");
-    let error = old.open(&packet).expect_err("the version is not supported");
-    assert_eq!(error, PacketError::Version { found: 2, newest: 1 });
-    let text =
-        "protocol version 2 is not supported here (supported: 1 to 1); remove `wire_version` from ha.cf on this node";
-    assert_eq!(error.to_string(), text);
-
-    packet[4] = hearth_wire::NEWEST_VERSION + 1;
-    let text = new.open(&packet).expect_err("the version is not supported").to_string();
-    assert!(text.ends_with(&format!("(supported: 1 to {NEWEST_VERSION}); upgrade this node")), "{text}");
+    packet[4] = NEWEST_VERSION + 1;
+    let error = key_ring.open(&packet).expect_err("the version is not supported");
+    assert_eq!(error, PacketError::Version { found: NEWEST_VERSION + 1 });
+    assert!(error.to_string().ends_with(&format!("(supported: 1 to {NEWEST_VERSION}); upgrade this node")), "{error}");
 }
 
 /// R-WIRE-3: the receiver verifies with the key that the packet names, regardless of its own signing key.

@@ -373,7 +373,6 @@ impl<'a> CrmChange<'a> {
             );
         }
 
-        // An older daemon has no history, and reverts nothing.
         let observer = ChangeObserver::before_change(self.socket).ok().filter(|_| !options.force && !options.no_revert);
         let exit = self.submit_to_cluster(observer.is_some(), options.force)?;
         match observer.as_ref().map(|observer| observer.wait_for_outcome(None, VERIFY_TIMEOUT, true)).transpose()? {

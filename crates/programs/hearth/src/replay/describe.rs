@@ -1,6 +1,6 @@
 //! Short descriptions of the controller's inputs and outputs.
 
-use hearth_controller::{BatchedHeartbeat, Input, Output};
+use hearth_controller::{Input, Output};
 use hearth_types::{DiskLockHolder, DiskLockRequest, OpOutcome};
 use hearth_wire::Message;
 use std::collections::BTreeMap;
@@ -40,7 +40,6 @@ pub(crate) fn input(input: &Input) -> String {
         Input::AlertFinished { id, result: Ok(_), .. } => format!("alert {} was delivered", id.0),
         Input::AlertFinished { id, result: Err(reason), .. } => format!("alert {} failed: {reason}", id.0),
         Input::AddressProbesSent { resources } => format!("the network was probed for {}", join_ids(resources)),
-        Input::AddressProbeSent { resource } => format!("the network was probed for {resource}"),
         Input::AddressProbeAnswered { resource, hardware, .. } => format!("{hardware} answered for {resource}"),
         Input::AddressProbeFailed { resource, error } => format!("cannot probe the network for {resource}: {error}"),
         Input::ProbedByPeer => "a probe of the peer arrived".to_owned(),
@@ -52,10 +51,6 @@ pub(crate) fn input(input: &Input) -> String {
                 original.0,
                 number.0.saturating_sub(original.0)
             )
-        }
-        Input::IdleBatch(batch) => {
-            let sent = batch.heartbeats.iter().filter(|step| matches!(step, BatchedHeartbeat::Sent(_))).count();
-            format!("idle, heartbeats sent: {sent}, received: {}", batch.heartbeats.len() - sent)
         }
         Input::FenceTimeouts(timeouts) => format!("the fence agents recommend these timeouts: {timeouts:?}"),
         Input::WallClock { .. } => "the wall clock was read".to_owned(),
@@ -100,8 +95,6 @@ pub(crate) fn input(input: &Input) -> String {
         Input::InstallFinished { id } => format!("the version with the id {id} is installed"),
         Input::InstallFailed { number, reason } => format!("version {number} is not in effect: {reason}"),
         Input::ToPeer { node, payload } => format!("{} encrypted bytes for {node}", payload.len()),
-        Input::NodeListChanged { id, result: Ok(_) } => format!("node list change {id} was validated or written"),
-        Input::NodeListChanged { id, result: Err(reason) } => format!("node list change {id} failed: {reason}"),
         Input::Deadline => "a timer expired".to_owned(),
         Input::Shutdown { by } => format!("{by} requested a shutdown"),
     }
@@ -190,15 +183,8 @@ fn describe_output(output: &Output) -> Option<String> {
         Output::WriteBootNote { .. } | Output::WriteLeaseEnd { .. } => {
             "save state for the next hearthd process".to_owned()
         }
-        Output::ChangeNodeList { id, change, commit: false } => {
-            format!("validate node list change {id} ({})", change.node())
-        }
-        Output::ChangeNodeList { id, change, commit: true } => {
-            format!("write node list change {id} ({})", change.node())
-        }
         Output::Plan { number, .. } => format!("compute placement {number} on another thread"),
         Output::ReplyLater { token, .. } => format!("answer request {token} from another thread"),
-        Output::WriteResources { id, .. } => format!("write change {id} to resources.crm"),
         Output::Reply { token, .. } => format!("respond to request {token}"),
         Output::InstallVersion { version, .. } => format!("install version {}", version.number),
         Output::RunChecks { checks } => format!("run {} node checks", checks.len()),

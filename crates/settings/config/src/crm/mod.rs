@@ -25,7 +25,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-pub(crate) use extensions::has_extensions;
 use extensions::{CHECK_AGENT, CHECK_PARAMETER};
 use hearth_crm::{OptionContext, OptionLookup, OptionSupport, split_definitions};
 use hearth_model::{Model, Name};

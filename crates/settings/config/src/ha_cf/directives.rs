@@ -4,7 +4,6 @@ use super::legacy;
 use super::rules::Scope::{Equal, Hashed, Local, Paired, Shared};
 use super::rules::{Directive, Reload, directive};
 use crate::ClusterConfig;
-use alloc::format;
 use alloc::string::String;
 
 /// Each directive with its scope, reload rule, parser and form. The order of the `Equal` entries is part of the digest.
@@ -166,14 +165,7 @@ const CLUSTER: Reload = Reload::refused(|old, new| {
 });
 
 const WIRE_VERSION: Reload =
-    Reload::applied("wire_version", |old, new| old.cluster.wire_version != new.cluster.wire_version).unless(
-        |old, new| {
-            let version = new.cluster.wire_version;
-            (version < old.cluster.wire_version).then(|| format!(
-"`wire_version` cannot be lowered to {version} by a reload, because the cluster may already use a newer \
-                 version; restart hearthd, and check `hearth status`"))
-        },
-    );
+    Reload::applied("wire_version", |old, new| old.cluster.wire_version != new.cluster.wire_version);
 
 const GATE: Reload = Reload::applied("gate", |old, new| old.cluster.gate != new.cluster.gate).unless(|old, new| {
     let reason = "`gate no` cannot be applied by a reload: peers rely on this node's address gate, and would take over its \

@@ -9,7 +9,7 @@ use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_types::{AutoFailback, NEWEST_WIRE_VERSION, NodeName, OLDEST_WIRE_VERSION, RELEASED_WIRE_VERSION};
+use hearth_types::{AutoFailback, BASELINE_WIRE_VERSION, NEWEST_WIRE_VERSION, NodeName};
 
 /// The number of node names that are parsed, which is more than any cluster can have.
 const MAX_NODES_PARSED: usize = 200;
@@ -138,26 +138,17 @@ impl HaCfReader<'_> {
         self.file.self_fence_span = Some(action.span.clone());
     }
 
-    /// Parses `wire_version`. A value below the newest protocol version gets a note, because the cluster cannot use a
-    /// newer version until the line is removed (R-WIRE-6).
+    /// Parses `wire_version`, which keeps the cluster from using a newer protocol version (R-WIRE-6).
     pub(super) fn parse_wire_version(&mut self, line: &Line<'_>) {
-        let (value, released, newest) = (line.value(), RELEASED_WIRE_VERSION, NEWEST_WIRE_VERSION);
+        let value = line.value();
         match value.text.parse::<u8>() {
-            Ok(written) if (OLDEST_WIRE_VERSION..=newest).contains(&written) => {
-                // No released package uses an older version.
-                let version = written.max(released);
-                self.file.cluster.wire_version = version;
-                if version < newest {
-                    let title = format!("`wire_version {written}` keeps the cluster at protocol version {version}");
-                    let help = format!(
-                        "this hearthd supports version {newest}; remove the line once you no longer plan to downgrade"
-                    );
-                    self.report.push(note("wire-version", value.span.clone(), title).help(help));
-                }
-            }
-            _ => {
-                self.report_bad_value(value, &format!("this hearthd supports protocol versions {released} to {newest}"))
-            }
+            Ok(version @ BASELINE_WIRE_VERSION..=NEWEST_WIRE_VERSION) => self.file.cluster.wire_version = version,
+            Ok(..BASELINE_WIRE_VERSION) => self.report_bad_value(
+                value,
+                "remove the line while release 0.4.0 is still running, run `hearth apply`, and upgrade once \
+                 `hearth status --json` shows `\"wire\": 8`",
+            ),
+            _ => self.report_bad_value(value, &format!("this hearthd supports protocol version {NEWEST_WIRE_VERSION}")),
         }
     }
 

@@ -166,7 +166,6 @@ pub struct ClusterConfig {
     ///
     /// The default is the newest version that this hearthd supports. `wire_version` holds a node back, so that it can
     /// still be downgraded. A recording without this field comes from a daemon that supported only the oldest version.
-    #[serde(default = "oldest_wire_version")]
     pub wire_version: u8,
     /// The fence devices (`stonith`, `stonith_host`).
     #[serde(default)]
@@ -480,10 +479,6 @@ impl core::fmt::Debug for Key {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.debug_struct("Key").field("method", &self.method).finish_non_exhaustive()
     }
-}
-
-fn oldest_wire_version() -> u8 {
-    hearth_types::OLDEST_WIRE_VERSION
 }
 
 fn serialize_names_only<S: serde::Serializer>(

@@ -77,7 +77,6 @@ fn invalid_addressing_settings_are_rejected() {
         ("reset_clients maybe", "", "bad-value"),
         ("reset_clients no 192.0.2.7", "", "unknown-resource"),
         ("monitor off assigned", " assigned::aws", "bad-value"),
-        ("wire_version 5", " assigned::aws", "old-wire-version"),
         ("", " assigned", "bad-assigned"),
         ("", " assigned::", "bad-assigned"),
         ("", " assigned:aws", "one-colon"),

@@ -154,7 +154,6 @@ fn priorities_that_cannot_take_effect_are_rejected() {
         let parsed = parse_files("", &format!("alpha,beta 192.0.2.8/24/eth0 {words}"), None);
         assert!(parsed.diagnostics.iter().any(|found| found.code == "bad-priority"), "{words}");
     }
-    assert!(parse_files("wire_version 6", "alpha 192.0.2.8/24/eth0 priority::alpha=2", None).config.is_none());
 }
 
 #[test]

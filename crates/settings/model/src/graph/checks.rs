@@ -71,11 +71,6 @@ impl Graph {
         self.0.failback_delay
     }
 
-    /// Returns true if the graph has no resources, node checks, priorities or failback delay.
-    pub fn is_default(&self) -> bool {
-        self.is_empty() && self.0.checks.is_empty() && self.0.priorities.is_empty() && self.0.failback_delay.is_none()
-    }
-
     /// Returns the node checks of all groups.
     pub fn checks(&self) -> &NodeChecks {
         &self.0.checks

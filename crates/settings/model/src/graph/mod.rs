@@ -1,7 +1,7 @@
 //! The resource graph: which actions wait for which, which resources are managed, and how each is monitored.
 //!
-//! [`Graph::compile`] derives the graph from a parsed `resources.crm`. From protocol version 6 on, the cluster state
-//! stores it; before that, each node uses its own file. The order within a group, and the order between a clone
+//! [`Graph::compile`] derives the graph from a parsed `resources.crm`, and the cluster state
+//! stores it. The order within a group, and the order between a clone
 //! instance and its promoted role, are implicit and have no edges. The compiler guarantees that the edges and these
 //! implicit orders together form no cycle of starts or of stops.
 

@@ -4,7 +4,7 @@ use super::OpenObligations;
 use crate::act::ProgramMode;
 use crate::layout::ms;
 use crate::site::Site;
-use hearth_controller::{Capability, ClusterState};
+use hearth_controller::ClusterState;
 use hearth_types::GroupSpec;
 use std::time::Duration;
 
@@ -43,13 +43,8 @@ pub(super) fn check_cluster_obligations(site: &Site, open: &mut OpenObligations)
         let others: Vec<usize> =
             site.nodes().filter(|node| *node != owner && !has_failures && is_candidate(site, group, *node)).collect();
         check_preferences(site, state, group, (owner, &others), open);
-        check_provider(site, group, (owner, if supports_node_attributes(state) { &others } else { &[] }), open);
+        check_provider(site, group, (owner, &others), open);
     }
-}
-
-/// Returns true if the protocol version in use lets the DC see the results of checks and providers.
-fn supports_node_attributes(state: &ClusterState) -> bool {
-    state.supports(Capability::Attributes)
 }
 
 /// Returns true if nothing prevents a group from running on a node.
@@ -101,7 +96,7 @@ fn check_preferences(
         None => passed(node) > passed(owner),
     };
     let is_better = |node: &usize| reaches(*node) >= reaches(owner) && outranks_owner(*node);
-    if supports_node_attributes(state) && !state.placements.contains_key(&group.id) && others.iter().any(is_better) {
+    if !state.placements.contains_key(&group.id) && others.iter().any(is_better) {
         open.push((
             format!("prefers: {} stays on {name}, although its checks or priority favour another node", group.id),
             MOVE_TIMEOUT,

@@ -4,7 +4,7 @@ use crate::stories::crm_cluster::layout;
 use hearth_api::{AttributeScope, Request, ResourceAction};
 use hearth_sim::crm::{AgentAction, JournalFact, Role, new_world};
 use hearth_sim::layout::ms;
-use hearth_sim::{Act, Simulator, Site};
+use hearth_sim::{Act, FeatureAct, Simulator, Site};
 
 /// A promotable database and an application that depends on its primary. Stopping the application delays the demotion,
 /// so a replica that failed to wait for the demotion would visibly stop first.
@@ -58,9 +58,9 @@ fn assert_demotion_is_first(stop: impl Fn(&mut Simulator, usize)) {
 
 /// Loads another resources.crm, as `hearth configure load` does.
 fn load_crm(world: &mut Simulator, node: usize, text: String) {
-    let before = hearth_config::crm_digest(&world.site.layout.crm[0].text);
-    world.site.layout.add_crm(&text);
-    world.request(node, Request::Rewrite { before, text, previous: None, force: false });
+    let variant = world.site.layout.add_crm(&text);
+    world.site.layout.reverts_bad_changes = false;
+    world.act(&Act::Feature(node, FeatureAct::Apply(variant)));
 }
 
 /// Harm: the primary acknowledges writes after its replicas have stopped, and another node is promoted at the next start.

@@ -309,13 +309,7 @@ fn a_change_of_resources_crm_that_only_one_side_has_made_reaches_both_files() {
         cluster.start_all();
         cluster.run(ms(3000));
 
-        let load = Request::Rewrite {
-            before: hearth_config::crm_digest(before),
-            text: after.clone(),
-            previous: None,
-            force: false,
-        };
-        separation.play(&mut cluster, first, &|cluster, node| run_command(cluster, node, &load), &|_, _| {});
+        separation.play(&mut cluster, first, &|cluster, node| apply_variant(cluster, node, 1), &|_, _| {});
         assert_eq!(cluster.nodes_running("mail").len(), 1, "{separation:?}, {first}\n{}", cluster.report());
         assert!(cluster.site.hosts.iter().all(|host| host.variant == 1), "{}", cluster.report());
     });

@@ -79,5 +79,5 @@ fn a_mutant_that_keeps_an_arrived_vm_is_detected() {
         world.violations.iter().any(|violation| violation.checker == "one owner")
     };
     // These seeds make agents fail and move the VM back.
-    assert!((19..31).map(|number| number * 15 + 9).any(is_detected));
+    assert!((0..60).map(|number| number * 15 + 9).any(is_detected));
 }

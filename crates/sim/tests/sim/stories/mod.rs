@@ -35,6 +35,7 @@ mod more_nodes;
 mod mounts;
 mod notifications;
 mod odd_scripts;
+mod old_states;
 mod overrides;
 mod own_fence_devices;
 mod partial;

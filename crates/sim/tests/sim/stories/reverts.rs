@@ -12,15 +12,9 @@ const WORKING_CRM: &str =
 const BROKEN_CRM: &str = "primitive disk ocf:heartbeat:Dummy\nprimitive wbe ocf:heartbeat:Dummy\ngroup shop disk wbe\n";
 const NODE_COUNT: usize = 3;
 
-#[derive(Clone, Copy, Debug)]
-enum ChangeCommand {
-    Apply,
-    Configure,
-}
-
 /// Returns a cluster that ran the working configuration until node 1 received the new configuration `text`. The
 /// resource `wbe` fails to start on every node.
-fn cluster_after_change(seed: u64, command: ChangeCommand, text: &str) -> Simulator {
+fn cluster_after_change(seed: u64, text: &str) -> Simulator {
     let mut layout = layout(WORKING_CRM, NODE_COUNT);
     let variant = layout.add_crm(text);
     let mut world = Simulator::with_healthy_cluster(layout, seed, None);
@@ -28,13 +22,7 @@ fn cluster_after_change(seed: u64, command: ChangeCommand, text: &str) -> Simula
     (0..NODE_COUNT)
         .for_each(|node| world.act(&Act::Agent { node, resource: "wbe".into(), fault: Some(AgentFault::FailStart) }));
 
-    let (before, previous) = (hearth_config::crm_digest(WORKING_CRM), Some(WORKING_CRM.to_owned()));
-    match command {
-        ChangeCommand::Apply => world.act(&Act::Feature(1, FeatureAct::Apply(variant))),
-        ChangeCommand::Configure => {
-            _ = world.request(1, Request::Rewrite { before, text: text.to_owned(), previous, force: false })
-        }
-    }
+    world.act(&Act::Feature(1, FeatureAct::Apply(variant)));
     world
 }
 
@@ -62,15 +50,13 @@ fn a_harmful_change_is_reverted_whichever_node_fails_meanwhile() {
     let mut reverts = 0;
     for (seed, delay_ms) in [(4, 150), (0, 0), (2, 20), (6, 1000), (9, 2400), (10, 2900)] {
         for (kind, fault) in faults.iter().enumerate() {
-            let commands = [ChangeCommand::Apply, ChangeCommand::Configure];
-            let cases = commands.into_iter().flat_map(|command| (0..NODE_COUNT).map(move |node| (command, node)));
-            for (command, node) in cases {
-                let mut world = cluster_after_change(seed, command, BROKEN_CRM);
+            for node in 0..NODE_COUNT {
+                let mut world = cluster_after_change(seed, BROKEN_CRM);
                 world.run(ms(delay_ms));
                 fault(node).iter().for_each(|act| world.act(act));
                 world.run(ms(12_000));
 
-                let case = format!("{command:?}, fault {kind} of node {node} after {delay_ms} ms");
+                let case = format!("fault {kind} of node {node} after {delay_ms} ms");
                 // A killed start can leave the resource running. The manual promises no revert for a failure after that.
                 if timeline::format_events(&world.site, Timestamp::ZERO, false)
                     .contains("wbe: found running as expected")
@@ -88,7 +74,7 @@ fn a_harmful_change_is_reverted_whichever_node_fails_meanwhile() {
             }
         }
     }
-    assert!(reverts > 100, "only {reverts} changes were committed and reverted");
+    assert!(reverts > 50, "only {reverts} changes were committed and reverted");
 }
 
 fn is_verifying(site: &Site) -> bool {
@@ -187,22 +173,6 @@ fn a_version_that_repeats_the_running_resources_is_verified() {
     assert!(world.run_until(world.site.now + ms(2000), |site| !is_verifying(site)));
 }
 
-/// Harm: a node takes the text for written, because it wrote the same one before the rollback.
-#[test]
-fn a_text_of_the_older_protocol_can_be_loaded_again_after_a_rollback() {
-    let text = WORKING_CRM.replace("web", "www");
-    let mut world = cluster_after_change(1, ChangeCommand::Configure, &text);
-    world.run(ms(3000));
-    world.act(&Act::Feature(0, FeatureAct::Apply(0)));
-    world.run(ms(3000));
-    assert!(world.site.hosts.iter().all(|host| host.variant == 0));
-
-    let before = hearth_config::crm_digest(WORKING_CRM);
-    world.request(1, Request::Rewrite { before, text, previous: None, force: false });
-    world.run(ms(3000));
-    assert!(world.site.hosts.iter().all(|host| host.variant == 1));
-}
-
 /// Harm: a mistyped address stops the database before it in its group, and the group ends up on another node.
 #[test]
 fn an_edited_address_disturbs_no_earlier_member() {
@@ -279,18 +249,16 @@ fn a_slowly_failing_change_is_reverted_after_one_attempt() {
 fn other_failures_revert_nothing() {
     let added = format!("{WORKING_CRM}primitive wbe ocf:heartbeat:Dummy\n");
     let renamed = WORKING_CRM.replace("web", "www");
-    for command in [ChangeCommand::Apply, ChangeCommand::Configure] {
-        let mut world = cluster_after_change(1, command, &added);
-        world.run(ms(8000));
-        assert!(world.site.hosts.iter().all(|host| host.variant == 1) && !was_reverted(&world.site), "{command:?}");
+    let mut world = cluster_after_change(1, &added);
+    world.run(ms(8000));
+    assert!(world.site.hosts.iter().all(|host| host.variant == 1) && !was_reverted(&world.site));
 
-        let mut world = cluster_after_change(2, command, &renamed);
-        let owner = world.site.running_on(&"web".into())[0];
-        world.run_until(world.site.now + ms(5000), |site| site.running_on(&"web".into()).is_empty());
-        world.act(&Act::PowerOff(owner));
-        world.run(ms(8000));
-        assert_eq!(world.site.running_on(&"www".into()).len(), 1, "{command:?}");
-    }
+    let mut world = cluster_after_change(2, &renamed);
+    let owner = world.site.running_on(&"web".into())[0];
+    world.run_until(world.site.now + ms(5000), |site| site.running_on(&"web".into()).is_empty());
+    world.act(&Act::PowerOff(owner));
+    world.run(ms(8000));
+    assert_eq!(world.site.running_on(&"www".into()).len(), 1);
 }
 
 /// Harm: the old address of an edited resource counts as running for ever, so that no other resource can have it.
@@ -300,12 +268,11 @@ fn an_edited_address_is_released() {
         let good = format!("primitive web IPaddr2 params ip=10.0.0.7\nlocation home web 100: {owner}\n");
         let mut layout = layout(&good, NODE_COUNT);
         let bad = good.replace("10.0.0.7", "10.0.0.8");
-        layout.add_crm(&bad);
+        let edited = layout.add_crm(&bad);
         let mut world = Simulator::with_healthy_cluster(layout, 1, None);
         world.run(ms(3000));
 
-        let before = hearth_config::crm_digest(&good);
-        world.request(1, Request::Rewrite { before, text: bad, previous: Some(good), force: false });
+        world.act(&Act::Feature(1, FeatureAct::Apply(edited)));
         world.run(ms(5000));
 
         let status = world.site.status(0).unwrap();
@@ -320,15 +287,14 @@ fn a_slow_restart_with_new_parameters_is_awaited_on_every_node() {
         let good = format!("primitive web ocf:heartbeat:Dummy params port=1\nlocation home web 100: {owner}\n");
         let mut layout = layout(&good, NODE_COUNT);
         let bad = good.replace("port=1", "port=2");
-        layout.add_crm(&bad);
+        let edited = layout.add_crm(&bad);
         let mut world = Simulator::with_healthy_cluster(layout, 1, None);
         world.run(ms(3000));
 
         (0..NODE_COUNT).for_each(|node| {
             world.act(&Act::Agent { node, resource: "web".into(), fault: Some(AgentFault::HangStart) })
         });
-        let before = hearth_config::crm_digest(&good);
-        world.request(1, Request::Rewrite { before, text: bad, previous: Some(good), force: false });
+        world.act(&Act::Feature(1, FeatureAct::Apply(edited)));
 
         // The start timeout is 60 s.
         world.run(ms(70_000));
@@ -339,7 +305,7 @@ fn a_slow_restart_with_new_parameters_is_awaited_on_every_node() {
 /// Harm: a start that keeps its processor busy for ever leaves the group down, and the change is kept.
 #[test]
 fn a_change_whose_start_never_ends_is_reverted() {
-    let mut world = cluster_after_change(0, ChangeCommand::Apply, BROKEN_CRM);
+    let mut world = cluster_after_change(0, BROKEN_CRM);
     (0..NODE_COUNT)
         .for_each(|node| world.act(&Act::Agent { node, resource: "wbe".into(), fault: Some(AgentFault::NeverStarts) }));
     world.run(ms(3_610_000));

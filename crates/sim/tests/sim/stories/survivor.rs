@@ -224,7 +224,6 @@ fn an_unfenced_majority_takes_a_file_system_over_only_from_a_silent_host() {
 /// list of nodes or needs a fence device. Older releases are left out, because they reject the directives.
 fn draw_unfenced_run(seed: u64, configure: impl FnOnce(&mut Layout)) -> Option<Run> {
     let mut run = draw_without_features(seed, Some([3, 3, 4, 5][seed as usize % 4]));
-    run.steps.retain(|step| !matches!(step.act, Act::InstallPackage(..)));
     configure(&mut run.layout);
     let run = hearth_sim::swarm::draw_environment(run);
     (!run.layout.is_fenced() && run.layout.changing_node.is_none() && run.layout.witness.is_none()).then_some(run)

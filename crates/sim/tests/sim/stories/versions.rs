@@ -11,8 +11,8 @@ const IP: &str = "10.0.0.50";
 /// The time that a cluster gets to settle. It is longer than initdead, and longer than any reaction to a daemon start.
 const SETTLE_TIME: std::time::Duration = ms(4000);
 
-/// The version before the newest one, and the newest one.
-const VERSIONS: [u8; 2] = [NEWEST_VERSION - 1, NEWEST_VERSION];
+/// The version of this release, and that of a future one.
+const VERSIONS: [u8; 2] = [NEWEST_VERSION, NEWEST_VERSION + 1];
 
 /// Installs the newer version on the nodes in the bit mask `newer`, and the older version on the others.
 fn install_versions(world: &mut Simulator, nodes: usize, newer: u32) {

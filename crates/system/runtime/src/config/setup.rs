@@ -120,7 +120,7 @@ pub(crate) fn key_ring(config: &Config) -> anyhow::Result<KeyRing> {
 
     let keys = config.keys.keys.iter().map(|(index, key)| (*index, method(key.method), key.text.clone()));
     let ring = KeyRing::new(&config.cluster.name, config.keys.signing, keys)?;
-    Ok(ring.with_max_version(config.cluster.wire_version))
+    Ok(ring)
 }
 
 /// Returns the search directories and the environment for resource scripts.

@@ -6,8 +6,8 @@ use crate::admin::control::clients::ControlClients;
 use crate::admin::deploy::DeployService;
 use crate::admin::main_request::MainRequest;
 use crate::admin::reload::{
-    ConfigEdit, LoadResult, LoadedConfig, PendingReload, ReloadJob, ReloadOutcome, ReloadRequester, Requester,
-    RunningConfig, describe_changes, try_realtime, wait_for_load,
+    LoadResult, LoadedConfig, PendingReload, ReloadJob, ReloadOutcome, ReloadRequester, Requester, RunningConfig,
+    describe_changes, try_realtime, wait_for_load,
 };
 use crate::admin::transaction::Transaction;
 use crate::admin::versions::edit::config_files;
@@ -36,7 +36,6 @@ use hearth_api::Reply;
 use hearth_config::{Config, FenceKind};
 use hearth_controller::{Input, Output};
 use hearth_net::AddressAgent;
-use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -78,8 +77,6 @@ pub(crate) struct MainThread {
     requests: tokio::sync::mpsc::Receiver<MainRequest>,
     deploy: DeployService,
     ping_task: JoinHandle<()>,
-    /// Queued edits of the configuration files: the controller's id, the edit, and whether to commit it or only try it.
-    pending_edits: VecDeque<(u64, ConfigEdit, bool)>,
 }
 
 impl MainThread {
@@ -164,7 +161,6 @@ impl MainThread {
             requests,
             deploy,
             ping_task,
-            pending_edits: VecDeque::new(),
         })
     }
 
@@ -189,12 +185,6 @@ impl MainThread {
         let (mut reason, mut pending_reload) = (None, None);
         loop {
             self.report_wall_clock();
-            if pending_reload.is_none()
-                && let Some((id, edit, commit)) = self.pending_edits.pop_front()
-            {
-                let job = ReloadJob { edit: Some(edit), commit, force: false };
-                pending_reload = Some(self.start_reload(job.title(), ReloadRequester::Controller { id, commit }, job));
-            }
 
             tokio::select! {
                 biased;
@@ -277,12 +267,6 @@ impl MainThread {
             }
             Output::Alert { id, alert, program, recipient, timeout } => {
                 self.alerts.queue_alert(id, &alert, (program, recipient), timeout);
-            }
-            Output::ChangeNodeList { id, change, commit } => {
-                self.pending_edits.push_back((id, ConfigEdit::NodeList(change), commit))
-            }
-            Output::WriteResources { id, text } => {
-                self.pending_edits.push_back((id, ConfigEdit::Resources(text), true))
             }
             Output::InstallVersion { version, base } => self.deploy.install_version(version, base),
             Output::RunChecks { checks } => self.checks.set_checks(checks),
@@ -376,10 +360,6 @@ impl MainThread {
 
     /// Applies the loaded files unless the reload was only a trial, and sends the result to the requester.
     fn finish_reload(&mut self, pending_reload: PendingReload, load_result: LoadResult) {
-        let digest = load_result
-            .as_ref()
-            .map(|loaded| hearth_config::config_digests(&loaded.config).0)
-            .map_err(ToString::to_string);
         let outcome = load_result
             .as_ref()
             .map(|loaded| ReloadOutcome { check: loaded.file_check.clone() })
@@ -387,9 +367,6 @@ impl MainThread {
         let waits_for_restart = outcome.as_ref().is_ok_and(|outcome| !outcome.check.needs_restart.is_empty());
 
         let requester = match pending_reload.requester {
-            ReloadRequester::Controller { id, commit: false } => {
-                return self.to_loop.send_input(Input::NodeListChanged { id, result: digest });
-            }
             ReloadRequester::Deploy { reply_tx, commit } if !commit || waits_for_restart => {
                 return drop(reply_tx.send(outcome));
             }
@@ -423,13 +400,6 @@ impl MainThread {
             }
             // The client may have disconnected in the meantime.
             ReloadRequester::Operator(_, reply_tx) => drop(reply_tx.map(|reply_tx| reply_tx.send(reply))),
-            ReloadRequester::Controller { id, .. } => {
-                let result = match reply {
-                    Reply::Refused { reason, .. } => Err(reason),
-                    _ => digest,
-                };
-                self.to_loop.send_input(Input::NodeListChanged { id, result });
-            }
         }
     }
 
@@ -482,7 +452,6 @@ impl MainThread {
         self.to_loop.send(LoopMessage::Reconfigured(Box::new(loaded.into_reloaded())));
         // The controller ignores a report about a resource that it does not know yet.
         self.readiness.reconfigure(&self.config, script_settings(&self.config, &self.dirs));
-        crate::persistence::storage::apply_wire_version(&self.config.cluster);
         self.fence_timeouts_task.abort();
         self.fence_timeouts_task = read_fence_timeouts(&self.config, &self.to_loop);
         Reply::Done { text, took_ms: started_at.elapsed().as_millis() as u64, notes }

@@ -23,7 +23,7 @@ use crate::persistence::volatile::VolatileFiles;
 use crate::report::log::Log;
 use hearth_agents::process::become_subreaper;
 use hearth_api::{AttributeView, Request};
-use hearth_controller::{Controller, Start, StartError};
+use hearth_controller::{Controller, Start};
 use hearth_net::AddressAgent;
 use hearth_types::{Incarnation, NodeIdentity};
 use std::io;
@@ -53,7 +53,6 @@ pub fn run(
     let (log, notes) = Log::start(&config.cluster.logging);
     notes.iter().for_each(|note| tracing::warn!("{note}"));
     let ring = key_ring(&config).map_err(DaemonError::configuration)?;
-    crate::persistence::storage::apply_wire_version(&config.cluster);
 
     let last_write_age = last_write_age(&dirs.state);
     let (storage, stored) = Storage::open(&dirs.state)?;
@@ -89,7 +88,7 @@ pub fn run(
 
     let history = EventHistory::start(&dirs.state, start.incarnation).map_err(system_error("cannot start a thread"))?;
     let recorder = config.cluster.record.and_then(|size| start_recorder(&dirs, size, &start));
-    let controller = Controller::new(start).map_err(|StartError::State(error)| DaemonError::State {
+    let controller = Controller::new(start).map_err(|error| DaemonError::State {
         directory: dirs.state.display().to_string(),
         error: error.to_string(),
     })?;

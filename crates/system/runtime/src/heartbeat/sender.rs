@@ -78,7 +78,7 @@ impl PacketSender {
     pub(crate) fn send_client_list(&mut self, from: NodeName, bytes: Vec<u8>) {
         let (now, message) = (clock::now(), Message::Segment(Arc::new(list_segment(from, bytes))));
         for link in self.paths.network_links() {
-            self.send(now, link, hearth_wire::OLDEST_VERSION, &message);
+            self.send(now, link, hearth_types::BASELINE_WIRE_VERSION, &message);
         }
     }
 

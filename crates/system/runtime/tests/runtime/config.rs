@@ -280,9 +280,6 @@ fn describe_config(text: &mut String, config: &Config) {
     if let Some(budget) = hearth_config::self_fence_budget(config) {
         writeln!(text, "self_fence {budget:?}").unwrap();
     }
-    if cluster.wire_version != hearth_wire::NEWEST_VERSION {
-        writeln!(text, "wire version {}", cluster.wire_version).unwrap();
-    }
     writeln!(text, "logging {}", json(&cluster.logging)).unwrap();
     cluster.env.iter().for_each(|(name, value)| writeln!(text, "env {name}={value}").unwrap());
 

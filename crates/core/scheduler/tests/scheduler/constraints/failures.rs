@@ -24,13 +24,9 @@ fn earlier_members_keep_running_when_the_last_can_start_nowhere() {
     assert_eq!(converge(&mut scenario), ["start all on c"]);
 }
 
-/// Harm: a daemon of the previous release cannot decode the entry that limits a group to some of its members.
 #[test]
-fn before_wire_version_6_a_group_runs_whole_or_not_at_all() {
+fn a_group_runs_up_to_its_first_banned_member() {
     let mut scenario = cluster_from_crm(&format!("{GROUP_CRM}location l backup rule -inf: defined #uname"));
-    scenario.cluster_state.wire_version = 5;
-    assert!(converge(&mut scenario).is_empty());
-    scenario.cluster_state.wire_version = 6;
     assert_eq!(converge(&mut scenario), ["limit all from backup, start all on a"]);
 }
 

@@ -84,7 +84,6 @@ fn cluster_from_crm(crm: &str) -> Scenario {
     scenario.view.model.graph = hearth_model::graph::Graph::compile(&model);
     scenario.view.model.rules = Rules::new(model, 1);
     scenario.apply("join a b c");
-    scenario.cluster_state.wire_version = hearth_types::NEWEST_WIRE_VERSION;
     scenario
 }
 

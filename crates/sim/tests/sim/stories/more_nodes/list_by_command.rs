@@ -275,32 +275,6 @@ fn an_unsafe_change_of_the_node_list_is_refused() {
     assert!((0..3).all(|node| cluster.configured_nodes(node) == first_node_names(4)));
 }
 
-/// R-WIRE-6. Harm: the command waits for an old daemon that drops unknown messages, and fails half a minute later
-/// without a reason.
-#[test]
-fn a_command_that_an_old_daemon_does_not_support_is_refused_at_once() {
-    for (count, old, request) in
-        [(3, C, node_add_request("d")), (4, C, node_remove_request("d")), (4, 3, node_remove_request("d"))]
-    {
-        let mut cluster = TestCluster::new(4, vec![group(&["a"], vec![address(IP)])]);
-        set_node_list(&mut cluster, count);
-        cluster.install_version(old, 3);
-        (0..count).for_each(|node| cluster.start(node));
-        cluster.run(ms(3000));
-
-        let token = cluster.request(A, request);
-        cluster.run(ms(20));
-        match cluster.reply_for(token) {
-            Some(Reply::Refused { reason, help, .. }) => {
-                assert!(reason.contains(&format!("hearthd on {} is too old", NODE_NAMES[old])), "{reason}");
-                assert!(help.as_deref().is_some_and(|remedy| remedy.contains("upgrade hearthd")), "{help:?}");
-            }
-            other => panic!("{other:?}\n{}", cluster.report()),
-        }
-        assert!((0..count).all(|node| cluster.configured_nodes(node) == first_node_names(count)));
-    }
-}
-
 /// Harm: a daemon that is killed during the change, possibly the one that received the command, returns with a
 /// different node list.
 #[test]

@@ -6,8 +6,9 @@ use hearth_controller::Output;
 use hearth_sim::agent::AgentFault;
 use hearth_types::PermitKind;
 
-/// The wire version that a daemon supports unless it is limited to an older one.
-const NEWEST_VERSION: u8 = hearth_types::NEWEST_WIRE_VERSION;
+/// The wire version of this release, and that of a future one.
+const OLD: u8 = hearth_types::NEWEST_WIRE_VERSION;
+const NEW: u8 = OLD + 1;
 
 /// Returns a running pair in which a owns the address. Each daemon supports versions up to its entry in `versions`.
 fn pair_with_versions(versions: [u8; 2]) -> TestCluster {
@@ -44,40 +45,18 @@ fn total_operations(cluster: &TestCluster) -> u32 {
     cluster.operation_count(A) + cluster.operation_count(B)
 }
 
-/// R-WIRE-6, R-PAIR-1: in a pair without a tiebreaker, an operator's confirmation releases the same resources under
-/// either permit name. It is stored under a name that an older peer can read.
+/// R-PAIR-1. Harm: a node that has founded the cluster alone stores a weaker permit than the operator has given.
 #[test]
-fn confirm_off_is_stored_under_a_permit_that_an_older_peer_can_read() {
-    let permit = |cluster: &TestCluster| {
-        let state = cluster.site.hosts[A].controller.as_ref().and_then(|controller| controller.cluster_state());
-        (state.and_then(|state| state.permit), cluster.status(A).epoch.and_then(|epoch| epoch.permit))
-    };
+fn confirm_off_is_stored_as_fenced_also_by_a_lone_founder() {
+    let groups = vec![group(&["a"], vec![address(IP)])];
+    let mut cluster = TestCluster::with_layout(2, groups, |layout| layout.unfenced_takeover = Some(false));
+    cluster.start(A);
+    cluster.run(ms(5000));
+    cluster.request(A, Request::ConfirmOff { node: "b".to_owned() });
+    cluster.wait_for(ms(2000), "a serves the address", |cluster| cluster.owner() == Some(A));
 
-    for before in [None, Some(2), Some(3)] {
-        let groups = vec![group(&["a"], vec![address(IP)])];
-        let mut cluster = TestCluster::with_layout(2, groups, |layout| layout.unfenced_takeover = Some(false));
-        [A, B].into_iter().for_each(|node| cluster.install_version(node, before.unwrap_or(3)));
-        cluster.start(A);
-
-        if before.is_some() {
-            cluster.start(B);
-            cluster.wait_for(ms(5000), "both serve", |cluster| {
-                versions_in_use(cluster) == [before; 2] && cluster.owner() == Some(A)
-            });
-            cluster.run(ms(1000));
-            cluster.power_off(B);
-        }
-
-        cluster.run(ms(5000));
-        assert_eq!(permit(&cluster).0, None, "{}", cluster.report());
-
-        cluster.request(A, Request::ConfirmOff { node: "b".to_owned() });
-        cluster.wait_for(ms(2000), "a serves the address", |cluster| {
-            permit(cluster).0.is_some() && cluster.owner() == Some(A)
-        });
-        let compatible_kind = if before == Some(3) { PermitKind::Fenced } else { PermitKind::Tiebreaker };
-        assert_eq!(permit(&cluster), (Some(compatible_kind), Some("fenced".to_owned())), "{before:?}");
-    }
+    let state = cluster.site.hosts[A].controller.as_ref().and_then(|controller| controller.cluster_state()).unwrap();
+    assert_eq!((state.permit, state.wire_version), (Some(PermitKind::Fenced), OLD));
 }
 
 fn status_contains(cluster: &TestCluster, node: usize, text: &str) -> bool {
@@ -94,30 +73,28 @@ fn status_contains(cluster: &TestCluster, node: usize, text: &str) -> bool {
 #[test]
 fn a_rolling_upgrade_does_not_interrupt_the_service() {
     for order in [[A, B], [B, A]] {
-        let mut cluster = pair_with_versions([2, 2]);
-        assert_eq!((versions_in_use(&cluster), was_version_sent(&cluster, NEWEST_VERSION)), ([Some(2); 2], false));
+        let mut cluster = pair_with_versions([OLD, OLD]);
+        assert_eq!((versions_in_use(&cluster), was_version_sent(&cluster, NEW)), ([Some(OLD); 2], false));
 
         let before = total_operations(&cluster);
-        replace_daemon(&mut cluster, order[0], NEWEST_VERSION);
+        replace_daemon(&mut cluster, order[0], NEW);
         cluster.run(ms(3000));
         assert_eq!(
-            (versions_in_use(&cluster), was_version_sent(&cluster, NEWEST_VERSION)),
-            ([Some(2); 2], false),
+            (versions_in_use(&cluster), was_version_sent(&cluster, NEW)),
+            ([Some(OLD); 2], false),
             "{}",
             cluster.report()
         );
         let other = NODE_NAMES[order[1]];
-        let text = format!(
-            "this node supports {NEWEST_VERSION}, which will be used as soon as {other} supports it (it supports 2)"
-        );
+        let text =
+            format!("this node supports {NEW}, which will be used as soon as {other} is a member and supports it");
         assert!(status_contains(&cluster, order[0], &text), "{}", cluster.report());
 
-        replace_daemon(&mut cluster, order[1], NEWEST_VERSION);
-        cluster.wait_for(ms(20_000), "the newest version is in use", |cluster| {
-            versions_in_use(cluster) == [Some(NEWEST_VERSION); 2]
-        });
+        replace_daemon(&mut cluster, order[1], NEW);
+        cluster
+            .wait_for(ms(2000), "the newest version is in use", |cluster| versions_in_use(cluster) == [Some(NEW); 2]);
         cluster.run(ms(3000));
-        assert!(was_version_sent(&cluster, NEWEST_VERSION) && cluster.has_event(order[0], "wire-raised"));
+        assert!(was_version_sent(&cluster, NEW) && cluster.has_event(order[0], "wire-raised"));
         assert_eq!(total_operations(&cluster), before, "something was stopped or started\n{}", cluster.report());
         assert_eq!((cluster.overlap(), cluster.longest_gap()), (ms(0), ms(0)), "{}", cluster.report());
 
@@ -128,55 +105,26 @@ fn a_rolling_upgrade_does_not_interrupt_the_service() {
     }
 }
 
-/// A command that needs the newer protocol version is refused until the cluster has switched to it. All nodes already
-/// support that version, so the refusal states the remaining time instead of naming a node.
-#[test]
-fn a_command_that_comes_too_soon_after_an_upgrade_is_refused_with_the_time_to_wait() {
-    // `hearth node standby` needs version 6.
-    let mut cluster = pair_with_versions([5; 2]);
-    for node in [A, B] {
-        replace_daemon(&mut cluster, node, NEWEST_VERSION);
-        cluster.run(ms(3000));
-    }
-
-    let request = || Request::NodeStandby { node: Some("b".into()), on: true, force: false, wait: true };
-    let early = cluster.request(A, request());
-    cluster.run(ms(100));
-    let reply = format!("{:?}", cluster.reply_for(early));
-    assert!(reply.starts_with("Some(Refused") && reply.contains("switch to it in 15 s"), "{reply}");
-    assert!(status_contains(&cluster, B, "switch to it in 15 s"), "{}", cluster.report());
-
-    cluster.wait_for(ms(16_000), "the newest version is in use", |cluster| {
-        versions_in_use(cluster) == [Some(NEWEST_VERSION); 2]
-    });
-    assert!(!status_contains(&cluster, A, "switch to it in 15 s"), "{}", cluster.report());
-
-    let later = cluster.request(A, request());
-    cluster.run(ms(100));
-    let reply = format!("{:?}", cluster.reply_for(later));
-    assert!(reply.contains("b is drained"), "{reply}");
-}
-
 #[test]
 fn a_downgrade_works_while_one_node_is_limited_to_the_older_version() {
-    let mut cluster = pair_with_versions([2, 1]);
+    let mut cluster = pair_with_versions([NEW, OLD]);
     cluster.run(ms(5000));
-    assert_eq!(versions_in_use(&cluster), [Some(1); 2]);
-    assert!(status_contains(&cluster, B, "ha.cf limits this node to protocol version 1"));
+    assert_eq!(versions_in_use(&cluster), [Some(OLD); 2]);
 
     let before = total_operations(&cluster);
-    replace_daemon(&mut cluster, A, 1);
+    replace_daemon(&mut cluster, A, OLD);
     cluster.run(ms(3000));
     assert_eq!((total_operations(&cluster), cluster.owner()), (before, Some(A)), "{}", cluster.report());
     assert_eq!((cluster.overlap(), cluster.longest_gap()), (ms(0), ms(0)), "{}", cluster.report());
 }
 
 #[test]
-fn a_downgraded_standby_is_refused_with_an_explanation() {
-    let mut cluster = pair_with_versions([2, 2]);
-    assert_eq!(versions_in_use(&cluster), [Some(2); 2], "{}", cluster.report());
+fn a_standby_with_an_older_release_is_refused_with_an_explanation() {
+    let mut cluster = pair_with_versions([NEW, NEW]);
+    assert_eq!(versions_in_use(&cluster), [Some(NEW); 2], "{}", cluster.report());
 
-    replace_daemon(&mut cluster, B, 1);
+    cluster.lose_state(B);
+    replace_daemon(&mut cluster, B, OLD);
     cluster.wait_for(ms(2000), "both nodes report the refusal", |cluster| {
         cluster.has_event(A, "node-refused") && cluster.has_event(B, "wire-refused")
     });
@@ -186,7 +134,7 @@ fn a_downgraded_standby_is_refused_with_an_explanation() {
         status_contains(
             &cluster,
             A,
-            "the cluster uses protocol version 2, but that node supports up to 1; upgrade hearthd on b"
+            "the cluster uses protocol version 9, but that node supports up to 8; upgrade hearthd on b"
         ),
         "{}",
         cluster.report()
@@ -195,59 +143,56 @@ fn a_downgraded_standby_is_refused_with_an_explanation() {
     assert!(status_contains(
         &cluster,
         B,
-        "the cluster uses protocol version 2, but hearthd here supports up to 1; ha.cf limits this node to 1"
+        "the cluster uses protocol version 9, but hearthd here supports up to 8; upgrade hearthd on this node"
     ));
-    assert_eq!((versions_in_use(&cluster), cluster.owner()), ([Some(2), None], Some(A)), "{}", cluster.report());
+    assert_eq!((versions_in_use(&cluster), cluster.owner()), ([Some(NEW), None], Some(A)), "{}", cluster.report());
     assert_eq!((cluster.overlap(), cluster.longest_gap()), (ms(0), ms(0)), "{}", cluster.report());
 
     // The suggested remedy lets b rejoin, after which the pair survives the loss of either node.
-    replace_daemon(&mut cluster, B, 2);
-    cluster.wait_for(ms(3000), "b votes again", |cluster| versions_in_use(cluster) == [Some(2); 2]);
+    replace_daemon(&mut cluster, B, NEW);
+    cluster.wait_for(ms(3000), "b votes again", |cluster| versions_in_use(cluster) == [Some(NEW); 2]);
     cluster.run(ms(2000));
     cluster.restart_measurement();
     cluster.power_off(A);
     cluster.wait_for(ms(700), "b serves", |cluster| cluster.owner() == Some(B));
 }
 
+/// Harm: a daemon acts on a state whose entries it does not understand, or overwrites that state.
 #[test]
-fn a_downgraded_owner_hands_over_without_an_overlap() {
-    let mut cluster = pair_with_versions([2, 2]);
-    replace_daemon(&mut cluster, A, 1);
+fn a_downgraded_owner_refuses_to_start_and_keeps_its_state() {
+    let mut cluster = pair_with_versions([NEW, NEW]);
+    let stored = cluster.disk_contents(A);
+    replace_daemon(&mut cluster, A, OLD);
+    assert!(cluster.site.hosts[A].controller.is_none());
     cluster.wait_for(ms(1500), "b serves", |cluster| cluster.owner() == Some(B));
-    cluster.run(ms(5000));
-    assert_eq!((cluster.owner(), cluster.overlap()), (Some(B), ms(0)), "{}", cluster.report());
-    assert!(cluster.longest_gap() < ms(900), "{:?}\n{}", cluster.longest_gap(), cluster.report());
+    assert_eq!((cluster.disk_contents(A), cluster.overlap()), (stored, ms(0)), "{}", cluster.report());
 
-    // The old daemon does not found a new epoch in place of the one that it cannot read, even after a restart.
-    cluster.power_off(B);
-    cluster.run(ms(5000));
-    assert_eq!(cluster.owner(), None, "{}", cluster.report());
-
-    replace_daemon(&mut cluster, A, 1);
-    cluster.run(ms(5000));
-    assert_eq!(cluster.owner(), None, "{}", cluster.report());
-    assert!(status_contains(&cluster, A, "remove `wire_version 1` from it"));
-
-    replace_daemon(&mut cluster, A, 2);
-    cluster.wait_for(ms(4000), "a serves", |cluster| cluster.owner() == Some(A));
+    replace_daemon(&mut cluster, A, NEW);
+    cluster.wait_for(ms(4000), "a votes again", |cluster| cluster.voters(B).len() == 2);
 }
 
 #[test]
 fn an_older_daemon_without_state_does_not_take_over() {
-    let mut cluster = pair_with_versions([2, 2]);
+    let mut cluster = pair_with_versions([NEW, NEW]);
     cluster.power_off(B);
     cluster.run(ms(2000));
     cluster.restart_measurement();
 
     cluster.lose_state(B);
-    cluster.install_version(B, 1);
+    cluster.install_version(B, OLD);
     cluster.start(B);
     cluster.run(ms(6000));
 
     assert_eq!((cluster.owner(), cluster.overlap()), (Some(A), ms(0)), "{}", cluster.report());
     assert!(cluster.has_event(A, "node-refused") && cluster.has_event(B, "wire-refused"), "{}", cluster.report());
     assert_eq!(cluster.longest_gap(), ms(0), "{}", cluster.report());
-    assert_eq!(versions_in_use(&cluster), [Some(2), None], "{}", cluster.report());
+    assert_eq!(versions_in_use(&cluster), [Some(NEW), None], "{}", cluster.report());
+
+    // It does not found an epoch in place of the one that it cannot read, even after a restart.
+    cluster.power_off(A);
+    replace_daemon(&mut cluster, B, OLD);
+    cluster.run(ms(6000));
+    assert_eq!(cluster.owner(), None, "{}", cluster.report());
 }
 
 /// A refused daemon is not admitted, but its reports of what is still running on its node are respected.
@@ -255,6 +200,7 @@ fn an_older_daemon_without_state_does_not_take_over() {
 fn a_script_that_a_refused_daemon_cannot_stop_is_not_started_on_its_peer() {
     for peer_continues_alone in [false, true] {
         let mut cluster = TestCluster::new(2, vec![group(&["a"], vec![address(IP), script("web")])]);
+        [A, B].into_iter().for_each(|node| cluster.install_version(node, NEW));
         cluster.start_all();
         cluster.wait_for(ms(3000), "a serves", |cluster| cluster.is_running(A, "web"));
         cluster.run(ms(1000));
@@ -265,7 +211,8 @@ fn a_script_that_a_refused_daemon_cannot_stop_is_not_started_on_its_peer() {
         cluster.run(if peer_continues_alone { ms(25_000) } else { ms(60) });
         let ran_on_peer = cluster.is_running(B, "web");
 
-        cluster.install_version(A, 1);
+        cluster.lose_state(A);
+        cluster.install_version(A, OLD);
         cluster.start(A);
         cluster.run(ms(40_000));
         assert!(cluster.is_running(A, "web"), "{}", cluster.report());

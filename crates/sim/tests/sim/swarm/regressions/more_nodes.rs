@@ -7,10 +7,11 @@ fn a_node_refused_for_its_version_rejoins_after_its_disk_is_restored() {
     // Node c supports only an old protocol version, and its disk is then restored from a backup (R-WIRE-6, R-LEDGER-3).
     assert_passes(
         49417,
-        "start b
+        "package a 9
+         package b 9
+         start b
          start a
          trouble c 300
-         package c 2
          start c
          run 30660us
          list a a b c
@@ -98,7 +99,6 @@ fn a_node_that_died_before_its_admission_can_be_confirmed_off() {
         "start a
          start b
          start c
-         package e 1
          start e
          run 225998us
          agent e log says it runs
@@ -181,8 +181,7 @@ fn a_restarted_node_rejoins_although_the_dc_does_not_list_it() {
     // A member must be able to rejoin while the nodes have different node lists (R-LEDGER-2).
     assert_passes(
         1_005_001_899,
-        "package d 4
-         start d
+        "start d
          list c a b c d
          list a a b c d
          start b
@@ -201,7 +200,12 @@ fn a_lost_node_rejoins_although_the_dc_does_not_list_it() {
     // A member that was declared lost must be able to rejoin while the nodes have different node lists (R-LEDGER-2).
     assert_passes(
         1_005_524_439,
-        "clone b on
+        "package a 9
+         package b 9
+         package c 9
+         package d 9
+         package e 9
+         clone b on
          run 12177us
          start a
          start b
@@ -211,8 +215,8 @@ fn a_lost_node_rejoins_although_the_dc_does_not_list_it() {
          run 29538us
          start e
          run 2502557us
-         package b 1
-         kill b
+         package b 8
+         lose-state b
          run 30000us
          start b
          run 910094us
@@ -232,9 +236,7 @@ fn a_pair_that_grows_to_three_before_its_first_epoch_still_starts() {
     // R-JOIN-1: one of the two nodes has already agreed to an epoch of the pair.
     assert_passes(
         1_006_501_981,
-        "package b 1
-         package a 3
-         split a
+        "split a
          start a
          start b
          run 1644314us
@@ -321,7 +323,9 @@ fn a_new_dc_does_not_revive_the_outdated_report_of_a_refused_node() {
     // Node c is refused because of its protocol version, and the DC changes afterwards (R-WIRE-6).
     assert_passes(
         7_100_355_589,
-        "package a 2
+        "package a 9
+         package b 9
+         package c 9
          start a
          start b
          start c
@@ -329,8 +333,8 @@ fn a_new_dc_does_not_revive_the_outdated_report_of_a_refused_node() {
          run 1495719us
          kill b
          run 1196045us
-         package c 1
-         kill c
+         package c 8
+         lose-state c
          run 15000us
          start c
          run 349221us

@@ -140,14 +140,16 @@ fn a_peer_with_an_unsupported_wire_version_is_not_declared_dead() {
     // Packets in an unsupported protocol version still show that the peer is alive (R-MEM-6).
     assert_passes(
         9300006785,
-        "start a
+        "package a 9
+         package b 9
+         start a
          start b
          run 246754us
          lose-state b
          wrong-key a on
          kill a
          start a
-         package b 1
+         package b 8
          start b
          run 2117572us",
     );

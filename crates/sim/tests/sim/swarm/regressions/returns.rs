@@ -77,6 +77,7 @@ fn a_leaving_node_that_cannot_stop_reports_which_resources_remain() {
         2_000_078_590,
         "start a
          start b
+         run 84ms
          trouble b 300
          run 220514us
          pull b 0

@@ -76,9 +76,7 @@ fn a_partly_started_group_is_not_completed_beside_an_unreadable_peer() {
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresRefused,
         4_000_148_977,
-        "package a 5
-         package b 5
-         start a
+        "start a
          start b
          trouble a 300
          run 1012696us
@@ -120,8 +118,7 @@ fn rejected_packets_do_not_count_as_forged_before_their_sender_was_probed() {
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresRefused,
         4_500_010_205,
-        "package b 2
-         start a
+        "start a
          run 116874us
          start b
          run 2500000us
@@ -129,6 +126,7 @@ fn rejected_packets_do_not_count_as_forged_before_their_sender_was_probed() {
          freeze b
          trouble a 300
          run 4705476us
+         trouble a 0
          kill b
          disk b hangs
          kill a
@@ -148,12 +146,10 @@ fn a_deaf_node_does_not_start_a_resource_when_its_old_failure_expires() {
     assert_only_mutant_has_two_owners(
         Mutant::HidesClosedPaths,
         6_500_124_102,
-        "package a 5
-         package b 5
-         start a
+        "start a
          start b
          run 444692us
-         trouble b 300
+         trouble b 700
          split a
          run 1051675us
          port b taken

@@ -2,16 +2,11 @@
 //! cluster's.
 
 use hearth_api::{ConfigFiles, FileCheck, KeyStep};
-use hearth_config::NodeListChange;
 use hearth_controller::{ConfigReview, ReloadPrecedence};
 
 /// The edit that is applied to the files before they are parsed.
 #[derive(Clone, Debug)]
 pub(crate) enum ConfigEdit {
-    /// Changes the list of nodes in ha.cf.
-    NodeList(NodeListChange),
-    /// Replaces all of resources.crm except its fence devices.
-    Resources(String),
     /// Replaces all files except authkeys, only to check them.
     Check(ConfigFiles),
     /// Replaces all files except authkeys, to install a version.
@@ -54,8 +49,6 @@ impl ReloadJob {
     pub(crate) fn title(&self) -> String {
         match &self.edit {
             None | Some(ConfigEdit::Check(_)) => "a check".to_owned(),
-            Some(ConfigEdit::NodeList(change)) => format!("a change of the list of nodes ({})", change.node()),
-            Some(ConfigEdit::Resources(_)) => "a change of resources.crm for all nodes".to_owned(),
             Some(ConfigEdit::Version { number, .. }) => format!("configuration version {number}"),
             Some(ConfigEdit::Keys(_)) => "hearth key rotate".to_owned(),
         }

@@ -20,10 +20,7 @@ use crate::os::sys::STACK_SIZE;
 use crate::report::log::LogFiles;
 use anyhow::{Context, anyhow};
 use hearth_api::{FileCheck, Reply};
-use hearth_config::{
-    AnycastConfig, ClusterConfig, Config, Graph, NodeListChange, Sources, changed_settings, reload_refusals,
-    with_devices_of,
-};
+use hearth_config::{AnycastConfig, ClusterConfig, Config, Graph, Sources, changed_settings, reload_refusals};
 use hearth_controller::{ConfigReview, PreflightFailures, ReloadPrecedence};
 use hearth_net::Gate;
 use hearth_wire::KeyRing;
@@ -105,13 +102,6 @@ impl LoadedConfig {
         // Drop the last paragraph of the notes, which only states the number of warnings.
         file_check.warnings.pop();
 
-        if let Some(ConfigEdit::NodeList(change)) = edit
-            && config.cluster.nodes != change.applied_to(&old.cluster.nodes)
-        {
-            let reason =
-                format!("the `node` lines of ha.cf cannot be changed for {}: edit them by hand", change.node());
-            return Err(DaemonError::Configuration(format!("{reason} on every node, then run `hearth reload`")));
-        }
         if let Some(refusal_reason) = preflight::check_lost_path(old, &config, &system).filter(|_| is_unchecked) {
             return Err(DaemonError::Configuration(refusal_reason));
         }
@@ -316,31 +306,13 @@ fn apply_edit(
     check: &mut FileCheck,
 ) -> Result<Option<WriteFiles>, DaemonError> {
     let (dirs, on_disk) = (running.dirs.clone(), config_files(sources));
-    let replace_file = |path: std::path::PathBuf, bytes: Vec<u8>| -> WriteFiles {
-        Box::new(move || files::replace_atomically(&path, &bytes))
-    };
     check.has_key_edits = sources.authkeys != running.sources.authkeys;
 
     match edit {
-        ConfigEdit::NodeList(change) => {
-            edit_node_list(running, change, sources).map(|bytes| Some(replace_file(dirs.config.join("ha.cf"), bytes)))
-        }
-        ConfigEdit::Resources(text) => {
-            require_unedited(running)?;
-            let text = with_devices_of(text, &sources.crm.take().unwrap_or_default());
-            sources.crm = Some(text.clone());
-            crate::secrets::collect_sources(sources);
-            let path = dirs.config.join("resources.crm");
-            Ok(Some(Box::new(move || {
-                files::restrict_if_secret(&path, hearth_config::FileKind::Crm, &text)?;
-                files::replace_atomically(&path, text.as_bytes())
-            })))
-        }
         ConfigEdit::Check(files) | ConfigEdit::Version { files, .. } => {
             let has_edits = edit::has_edits(&dirs, &on_disk, &running.sources);
             check.overwrites_edits = has_edits && edit::loses_edits(&on_disk, &running.sources, files);
-            check.equivalent_files =
-                (has_edits && require_unedited(running).is_ok()).then(|| Box::new(on_disk.clone()));
+            check.equivalent_files = (has_edits && has_running_meaning(running)).then(|| Box::new(on_disk.clone()));
             *sources = Sources { authkeys: running.sources.authkeys.clone(), ..with_files(sources, files) };
             let (files, is_kept) =
                 (files.clone(), has_edits && matches!(edit, ConfigEdit::Version { keeps_edits: true, .. }));
@@ -352,38 +324,16 @@ fn apply_edit(
         ConfigEdit::Keys(step) => {
             let text = edit::apply_key_step(&running.config.keys, step).map_err(DaemonError::configuration)?;
             *sources = Sources { authkeys: Some(text.clone()), ..with_files(sources, &config_files(&running.sources)) };
-            Ok(Some(replace_file(dirs.config.join("authkeys"), text.into_bytes())))
+            Ok(Some(Box::new(move || files::replace_atomically(&dirs.config.join("authkeys"), text.as_bytes()))))
         }
     }
 }
 
-/// Refuses to edit files that differ from the running configuration, because that would also load an operator's
-/// unfinished change.
-fn require_unedited(running: &RunningConfig) -> Result<(), DaemonError> {
-    let (config, _) = parse_sources(&read_sources(&running.dirs, running.node.as_deref())?, &running.dirs)
-        .map_err(to_reload_error)?;
-    if config == running.config {
-        return Ok(());
-    }
-    let text =
-        "the files on this node differ from the running configuration: run `hearth reload` first, or restore them";
-    Err(DaemonError::Configuration(text.to_owned()))
-}
-
-/// Changes the node list in the ha.cf of `sources`, and returns the bytes of the new file.
-fn edit_node_list(
-    running: &RunningConfig,
-    change: &NodeListChange,
-    sources: &mut Sources,
-) -> Result<Vec<u8>, DaemonError> {
-    let refused = |text: String| DaemonError::Configuration(text);
-    require_unedited(running)?;
-    let path = running.dirs.config.join("ha.cf");
-    let (text, form) =
-        files::decode_for_edit(&files::read_for_edit(&path).map_err(|error| refused(error.to_string()))?);
-    let bytes = form.encode(&change.apply_to_ha_cf(&text).map_err(|error| refused(error.to_string()))?);
-    sources.ha_cf = Some(files::decoded(&bytes).map_err(|error| refused(error.to_string()))?);
-    Ok(bytes)
+/// Returns true if the files on disk mean the same as the running configuration.
+fn has_running_meaning(running: &RunningConfig) -> bool {
+    let parsed =
+        read_sources(&running.dirs, running.node.as_deref()).and_then(|sources| parse_sources(&sources, &running.dirs));
+    parsed.is_ok_and(|(config, _)| config == running.config)
 }
 
 /// Adapts a configuration error to a reload. Rendered diagnostics end with a remark that the daemon was not started,
@@ -404,8 +354,6 @@ pub(crate) type LoadResult = Result<LoadedConfig, DaemonError>;
 pub(crate) enum ReloadRequester {
     /// A client of the control socket, or a SIGHUP signal, which needs no reply.
     Operator(Requester, Option<tokio::sync::oneshot::Sender<Reply>>),
-    /// The controller, which has requested an edit of the files. Without `commit`, the edit is only tried.
-    Controller { id: u64, commit: bool },
     /// [`crate::admin::deploy`]. Without `commit`, the files are only checked.
     Deploy { reply_tx: tokio::sync::oneshot::Sender<anyhow::Result<ReloadOutcome>>, commit: bool },
 }

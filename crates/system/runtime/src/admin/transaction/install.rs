@@ -66,7 +66,7 @@ impl ReviewedChange {
 /// other nodes would write those to disk.
 pub(super) fn save_reloaded_files(transaction: &Transaction, previous: Option<ConfigFiles>) -> Result<(), ChangeError> {
     let cluster = ClusterClient::open_settled(transaction)?;
-    if !cluster.history.can_revert || !cluster.history.is_current {
+    if !cluster.history.is_current {
         return Ok(());
     }
 

@@ -59,21 +59,19 @@ impl Transaction {
 
     /// Carries out a request, and returns its reply.
     pub(crate) fn handle(&self, request: Request) -> Reply {
-        let has_versions = ClusterClient::open(self, false).is_ok_and(|cluster| cluster.history.can_revert);
         let result = match request {
             Request::Change { change } => self.apply(*change),
-            Request::Rewrite { before, text, previous, force } if has_versions => {
+            Request::Rewrite { before, text, previous, force } => {
                 match self.configure(before, &text, ChangeFlags { force, no_revert: previous.is_none() }) {
                     Err(error) if error.kind == ChangeErrorKind::Overtaken => Ok(Reply::Conflict),
                     result => result,
                 }
             }
             // These commands have no exit code for refused files.
-            request if has_versions => self.change_nodes(request).map_err(|error| match error.kind {
+            request => self.change_nodes(request).map_err(|error| match error.kind {
                 ChangeErrorKind::Refused => ChangeError { kind: ChangeErrorKind::Failed, ..error },
                 _ => error,
             }),
-            request => self.query_controller(request, COMMAND_TIMEOUT),
         };
         result.unwrap_or_else(|error| Reply::ChangeFailed { error })
     }

@@ -132,7 +132,7 @@ impl ReviewedChange {
 
         let is_guarded = !options.force && !options.no_revert;
         let wants_revert = is_guarded && old.as_ref().is_none_or(|old| config_digests(old).1 != config_digests(new).1);
-        self.may_revert = wants_revert && !has_other_steps && history.can_revert;
+        self.may_revert = wants_revert && !has_other_steps;
         let ends_verification = history.is_verifying && (!self.may_revert || transition.is_some());
         if ends_verification && is_guarded && !matches!(kind, ProposalKind::Rollback(_)) {
             await_earlier_verdict(cluster)?;

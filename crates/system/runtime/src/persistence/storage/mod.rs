@@ -8,7 +8,6 @@
 
 #[cfg(test)]
 mod crash_tests;
-mod encryption;
 mod files;
 mod format;
 mod recovery;
@@ -27,7 +26,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 pub use crate::messages::WriteError;
-pub(crate) use encryption::apply_wire_version;
 pub(crate) use restart::set_stopping;
 pub(crate) use worker::spawn_storage_thread;
 
@@ -99,7 +97,7 @@ pub struct Storage {
     files: Option<StateFiles>,
     is_encrypted: bool,
     /// The source of the requirement to encrypt, which tests replace.
-    is_encryption_required: fn() -> Option<bool>,
+    is_encryption_required: fn() -> bool,
     /// The length that the files should have at least, if there is space.
     reserve_bytes: u64,
     /// The size in bytes of the largest state or log that this daemon has written, or tried to write.
@@ -148,7 +146,7 @@ impl Storage {
             durable_slot: slot,
             files: layout.and_then(open_files),
             is_encrypted,
-            is_encryption_required: encryption::is_encryption_required,
+            is_encryption_required: crate::secrets::has_secrets_in_names,
             reserve_bytes: RESERVE_BYTES,
             largest_content_bytes: 0,
             write_error: None,
@@ -222,7 +220,7 @@ impl Storage {
     }
 
     fn should_encrypt(&self) -> bool {
-        (self.is_encryption_required)().unwrap_or(self.is_encrypted)
+        self.is_encrypted || (self.is_encryption_required)()
     }
 
     fn encode(&self, text: &str) -> io::Result<String> {

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 /// Opens a storage that ignores the passwords which other tests collect.
 pub(super) fn open(directory: &Path) -> (Storage, StoredState) {
     let (storage, stored) = Storage::open(directory).unwrap();
-    (Storage { is_encryption_required: || None, ..storage }, stored)
+    (Storage { is_encryption_required: || false, ..storage }, stored)
 }
 
 fn lines(texts: &[&str]) -> Vec<String> {
@@ -149,7 +149,7 @@ fn a_password_in_a_name_encrypts_all_files_and_earlier_entries_stay_readable() {
     let (state, before) = (state_with_note("old"), [note_line("before", "")]);
     storage.persist(Some(&state), &before).unwrap();
     crate::secrets::collect_names(["db::--password=concealed"]);
-    storage.is_encryption_required = encryption::is_encryption_required;
+    storage.is_encryption_required = crate::secrets::has_secrets_in_names;
     storage.persist(None, &lines(&["db::--password=concealed"])).unwrap();
     for name in DATA_FILES {
         let written = std::fs::read_to_string(directory.path().join(name)).unwrap();

@@ -4,7 +4,7 @@
 
 use super::files::{BLOCK_BYTES, ReservedFile};
 use super::restart::restart_daemon;
-use super::{LOCK_FILE, Storage, encryption};
+use super::{LOCK_FILE, Storage};
 use crate::messages::{LoopMessage, LoopSender, PersistRequest};
 use crate::os::realtime;
 use crate::os::sys::STACK_SIZE;
@@ -97,7 +97,7 @@ fn run_disk_tests(storage: &Weak<Mutex<Storage>>, directory: &Path, tests: &Send
 /// Overwrites and syncs a block of the lock file, as a write of the state would. Blocks while the disk hangs.
 fn test_write(directory: &Path) -> io::Result<()> {
     access(directory, AccessFlags::W_OK)?;
-    if encryption::is_encryption_required() == Some(true) {
+    if crate::secrets::has_secrets_in_names() {
         vault::load_or_create_key(directory)?;
     }
 

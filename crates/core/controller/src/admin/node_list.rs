@@ -1,21 +1,17 @@
 //! The controller's part of `hearth node add` and `hearth node remove`: it validates the change, and shuts down a node that is
 //! being removed. The files are changed afterwards, and the cluster state follows once all of them agree.
 
-mod old_protocol;
-
-use crate::agreement::message::{NodeListRequest, NodeListResult, PeerMessage};
+use crate::Severity;
+use crate::agreement::message::PeerMessage;
 use crate::agreement::{Agreement, RETRY_INTERVAL};
 use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::effects::{Effects, refused};
-use crate::{Output, Severity};
 use hearth_api::{Reply, Request};
 use hearth_cib::{ClusterState, MemberState};
 use hearth_config::{HeartbeatPath, NodeListChange};
 use hearth_types::{Incarnation, NodeName, Timestamp};
-use old_protocol::wait_for_cluster_state;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -23,70 +19,31 @@ use std::time::Duration;
 /// margin.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The first protocol version in which every daemon supports these commands. An older daemon drops the requests
-/// (R-WIRE-6).
-const MIN_PROTOCOL_VERSION: u8 = 4;
-
-/// The phase of a `hearth node add` or `hearth node remove` command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum NodeChangePhase {
-    /// The node that is being removed stops its resources.
-    Leaving,
-    /// Every node checks that it could make the change.
-    #[serde(rename = "Trying")]
-    Validating,
-    /// Every node makes the change.
-    #[serde(rename = "Doing")]
-    Committing,
-    /// The files have been changed, and the command waits for the cluster state to adopt the new node list.
-    Agreeing,
-}
-
 /// A `hearth node add` or `hearth node remove` command that an operator gave on this node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct NodeListCommand {
+struct NodeListCommand {
     token: u64,
-    #[serde(rename = "by")]
     requester: String,
-    #[serde(rename = "since")]
     started_at: Timestamp,
     change: NodeListChange,
-    phase: NodeChangePhase,
-    phase_since: Timestamp,
-    #[serde(rename = "said")]
-    responses: BTreeMap<NodeName, NodeListResult>,
-    #[serde(rename = "asked_at")]
+    /// The last time at which the node that is being removed was alive and could not be removed yet.
+    last_busy_at: Timestamp,
+    /// The time of the last request to leave.
     sent_at: Timestamp,
     /// The incarnation of the node being removed that has shut down.
-    #[serde(rename = "left")]
     departed_incarnation: Option<Incarnation>,
-    /// True if the driver changes the files, by committing a version.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    only_prepares: bool,
 }
 
-/// The state of node list changes on this node, both as coordinator and as participant.
+/// The change of the node list that this node is preparing, if any.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct NodeListChanges {
-    #[serde(rename = "order")]
     command: Option<NodeListCommand>,
-    #[serde(rename = "number")]
-    command_number: u64,
-    /// The newest request for the local files: its sender, the request, the driver's task id, and the result.
-    #[serde(rename = "asked")]
-    request: Option<(NodeName, NodeListRequest, u64, Option<NodeListResult>)>,
-    #[serde(rename = "tasks")]
-    last_task_id: u64,
-    /// The tasks to pass to the driver: the id, the change, and whether to commit it.
-    #[serde(rename = "wanted")]
-    pending_tasks: Vec<(u64, NodeListChange, bool)>,
 }
 
 impl NodeListChanges {
     /// Returns true if no change is in progress.
     pub(crate) fn is_idle(&self) -> bool {
-        let answered = self.request.as_ref().is_none_or(|(_, _, _, response)| response.is_some());
-        self.command.is_none() && answered && self.pending_tasks.is_empty()
+        self.command.is_none()
     }
 }
 
@@ -134,6 +91,7 @@ pub fn node_change_reply(change: &NodeListChange, nodes: &[NodeName], took_ms: u
     }
 }
 
+/// Returns the reply to the driver, or `None` while a node that is being removed is still leaving.
 fn wait_for_leave(
     agreement: &mut Agreement,
     cluster: &Cluster,
@@ -145,12 +103,10 @@ fn wait_for_leave(
     if matches!(command.change, NodeListChange::Add { .. }) || objection.is_none() {
         // Wait for half a deadtime, so that every node has noticed that the removed node is gone.
         let settle = cluster.config().cluster.timing.deadtime / 2;
-        if matches!(command.change, NodeListChange::Add { .. }) || now.since(command.phase_since) >= settle {
-            command.phase = NodeChangePhase::Validating;
-            command.phase_since = now;
-            command.sent_at = Timestamp::ZERO;
-        }
-        return None;
+        let is_ready =
+            matches!(command.change, NodeListChange::Add { .. }) || now.since(command.last_busy_at) >= settle;
+        return is_ready
+            .then(|| Reply::NodesPrepared { json: serde_json::to_string(&command.change).unwrap_or_default() });
     }
 
     if now.since(command.started_at) >= LEAVE_TIMEOUT {
@@ -175,7 +131,7 @@ fn wait_for_leave(
             );
             return Some(Reply::Failed { reason, help: Some(help) });
         }
-        command.phase_since = now;
+        command.last_busy_at = now;
         if now.since(command.sent_at) >= RETRY_INTERVAL {
             command.sent_at = now;
             agreement.send_to(cluster, &node, &PeerMessage::Leave { by: command.requester.clone() });
@@ -192,7 +148,7 @@ impl NodeListChanges {
     /// evaluation.
     pub(crate) fn next_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
         let command = self.command.as_ref()?;
-        Some(command.sent_at.max(command.phase_since) + RETRY_INTERVAL).filter(|at| *at > cluster.last_wake_at())
+        Some(command.sent_at.max(command.last_busy_at) + RETRY_INTERVAL).filter(|at| *at > cluster.last_wake_at())
     }
 
     /// Begins a command that was given on this node.
@@ -200,7 +156,7 @@ impl NodeListChanges {
         &mut self,
         fx: &mut Effects,
         now: Timestamp,
-        (token, only_prepares): (u64, bool),
+        token: u64,
         change: NodeListChange,
         requester: &str,
     ) {
@@ -212,18 +168,14 @@ impl NodeListChanges {
         };
         fx.events.record_cause(now, Severity::Info, "ordered", change.node().clone(), text);
 
-        self.command_number += 1;
         self.command = Some(NodeListCommand {
             token,
             requester: requester.to_owned(),
             started_at: now,
             change,
-            phase: NodeChangePhase::Leaving,
-            phase_since: now,
-            responses: BTreeMap::new(),
+            last_busy_at: now,
             sent_at: Timestamp::ZERO,
             departed_incarnation: None,
-            only_prepares,
         });
     }
 
@@ -268,20 +220,6 @@ impl NodeListChanges {
             return Err(refused(reason, Some(&help), false));
         }
 
-        let is_involved =
-            |name: &&NodeName| is_remaining_peer(name) || (*name == change.node() && cluster.members().is_alive(name));
-        let newest_version =
-            |name: &NodeName| Some(cluster.members().peer(name)?.last_heartbeat.as_ref()?.supported_versions.1);
-        let outdated = |name: &NodeName| {
-            newest_version(name).filter(|newest| *newest < MIN_PROTOCOL_VERSION).map(|newest| (name.clone(), newest))
-        };
-        if let Some((name, newest)) = state.node_order.iter().filter(is_involved).find_map(outdated) {
-            let reason = format!("hearthd on {name} is too old for this command (protocol version {newest})");
-            let help =
-                format!("upgrade hearthd on {name}, or change ha.cf on every node and run `hearth reload` there");
-            return Err(refused(reason, Some(&help), false));
-        }
-
         Ok(match change {
             NodeListChange::Remove { node, .. } => {
                 NodeListChange::Remove { addresses: cluster.removed_node_addresses(&new), node }
@@ -292,36 +230,11 @@ impl NodeListChanges {
 
     /// Advances the command that is in progress on this node.
     pub(crate) fn advance_command(&mut self, cx: &mut Context<'_>, agreement: &mut Agreement) {
-        let (cluster, now) = (cx.cluster, cx.now);
-        if let Some(mut command) = self.command.take() {
-            let reply = loop {
-                let before = command.phase;
-                let reply = match command.phase {
-                    NodeChangePhase::Leaving => wait_for_leave(agreement, cluster, now, &mut command),
-                    _ if command.only_prepares => {
-                        Some(Reply::NodesPrepared { json: serde_json::to_string(&command.change).unwrap_or_default() })
-                    }
-                    NodeChangePhase::Validating | NodeChangePhase::Committing => {
-                        self.query_all_nodes(cluster, agreement, now, &mut command)
-                    }
-                    NodeChangePhase::Agreeing => wait_for_cluster_state(cluster, now, &command),
-                };
-                if reply.is_some() || command.phase == before {
-                    break reply;
-                }
-            };
-            match reply {
-                Some(reply) => cx.fx.reply(command.token, reply, false),
-                None => self.command = Some(command),
-            }
+        let Some(command) = &mut self.command else { return };
+        if let Some(reply) = wait_for_leave(agreement, cx.cluster, cx.now, command) {
+            cx.fx.reply(command.token, reply, false);
+            self.command = None;
         }
-
-        let pending_tasks = std::mem::take(&mut self.pending_tasks);
-        cx.fx.out.extend(pending_tasks.into_iter().map(|(id, change, commit)| Output::ChangeNodeList {
-            id,
-            change,
-            commit,
-        }));
     }
 }
 
