@@ -2,6 +2,7 @@
 
 use crate::executor::{Executor, emit_event};
 use crate::local::{LocalResource, REPAIR_PERIOD, ResourcePhase};
+use crate::ownership::Ownership;
 use crate::{AddressChange, ExecutorOutput, ResourceEventKind};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -88,7 +89,7 @@ impl Executor {
 
         if change.ends_ownership() {
             resource.set_stopped();
-            resource.needs_conflict_probe = true;
+            resource.ownership.contest();
         } else {
             resource.state = ResourcePhase::Missing;
             // Without an interface, delay the first attempt until one is reported or the repair period has passed.
@@ -116,7 +117,7 @@ impl Executor {
     pub(crate) fn set_conflicting_addresses(&mut self, now: Timestamp, conflicting: BTreeMap<ResourceId, String>) {
         for id in core::mem::replace(&mut self.conflicting_addresses, conflicting).keys() {
             if let Some(resource) = self.resources.get_mut(id) {
-                resource.needs_conflict_probe = true;
+                resource.ownership.contest();
                 let is_adopted =
                     !self.conflicting_addresses.contains_key(id) && self.addresses_being_adopted.remove(id);
                 if is_adopted && resource.state == ResourcePhase::Stopped {
@@ -172,12 +173,11 @@ impl Executor {
         }
 
         let is_installed = |resource: &&mut LocalResource| {
-            resource.is_address() && matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing)
+            resource.is_address()
+                && matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing)
+                && !resource.is_running_action(OpAction::Start)
         };
-        self.resources
-            .values_mut()
-            .filter(is_installed)
-            .for_each(|resource| resource.withdrawn = !resource.is_running_action(OpAction::Start));
+        self.resources.values_mut().filter(is_installed).for_each(|resource| resource.ownership = Ownership::Withdrawn);
     }
 
     /// Schedules a new start for the withdrawn addresses that are still assigned here, after the lease has been
@@ -186,7 +186,7 @@ impl Executor {
     /// Addresses that are no longer assigned here, or that could not be removed, are left to their stop operation.
     fn restore_withdrawn_addresses(&mut self, out: &mut Vec<ExecutorOutput>) {
         let is_withdrawn = |resource: &LocalResource| {
-            resource.withdrawn
+            resource.ownership == Ownership::Withdrawn
                 && !resource.is_running_action(OpAction::Stop)
                 && !matches!(resource.state, ResourcePhase::Dirty(_))
         };
@@ -195,7 +195,6 @@ impl Executor {
         for id in &ids {
             let Some(resource) = self.resources.get_mut(id) else { continue };
             resource.set_stopped();
-            resource.needs_conflict_probe = true;
             let text = "the lease lapsed briefly; the address will be restored if no other machine uses it";
             emit_event(out, ResourceEventKind::AddressExpired, Some(id), text);
         }

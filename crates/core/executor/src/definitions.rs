@@ -79,7 +79,9 @@ impl Executor {
                 let resource = self.upsert_resource(spec, &group.id);
                 // A newly configured address may already be in use on another node that has not had time to report it,
                 // so probe for a conflict.
-                resource.needs_conflict_probe |= is_new && resource.is_address();
+                if is_new && resource.is_address() {
+                    resource.ownership.contest();
+                }
                 resource.in_model = true;
                 (resource.former_predecessor, resource.former_dependents) = (None, Vec::new());
                 resource.group = group.id.clone();

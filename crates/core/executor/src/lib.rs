@@ -44,6 +44,7 @@ mod op_results;
 mod order;
 mod outbox;
 mod outcome;
+mod ownership;
 mod reconcile;
 mod replacement;
 mod reporting;

@@ -8,6 +8,7 @@ use hearth_model::graph::Operations;
 use hearth_types::{AssignmentId, GroupId, OpAction, OpId, ResourceId, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::ownership::Ownership;
 use crate::{AddressChange, LocalState};
 
 /// The known state of a resource on this node.
@@ -99,15 +100,7 @@ pub(crate) struct LocalResource {
     /// True if the resource has run here, and cannot have been assigned to another node since.
     #[serde(default)]
     pub has_run: bool,
-    /// True for an address that this node has added or adopted. It can be restored without a conflict probe.
-    #[serde(rename = "taken")]
-    pub is_acquired: bool,
-    /// True if this node lost the virtual IP involuntarily. A conflict probe must then precede its next start
-    /// (R-TAKE-6).
-    #[serde(rename = "wire_owed")]
-    pub needs_conflict_probe: bool,
-    /// True for an address that was removed because the lease ended, and that has not been stopped yet.
-    pub withdrawn: bool,
+    pub ownership: Ownership,
     /// A change made to the address while it was being added, to be handled when that operation has finished.
     #[serde(rename = "disturbed")]
     pub pending_change: Option<AddressChange>,
@@ -229,9 +222,7 @@ impl LocalResource {
             released_assignment: AssignmentId(0),
             restarting: false,
             has_run: false,
-            is_acquired: false,
-            needs_conflict_probe: false,
-            withdrawn: false,
+            ownership: Ownership::Free,
             pending_change: None,
             has_interface: true,
             is_error_reported: false,
@@ -314,8 +305,7 @@ impl LocalResource {
         self.stopped_in_maintenance = false;
         self.needs_monitor = false;
         self.is_failure_ignored = false;
-        self.is_acquired = false;
-        self.withdrawn = false;
+        self.ownership.release();
         self.is_error_reported = false;
         self.stop_retry_at = Timestamp::ZERO;
         self.repair_count = 0;

@@ -10,6 +10,7 @@ use crate::executor::emit_event;
 use crate::local::{LocalResource, Presumption, ResourcePhase, RunningOp};
 use crate::outbox::local_member;
 use crate::outcome::failure_of;
+use crate::ownership::Ownership;
 use crate::{Executor, ExecutorOutput, ResourceEventKind};
 
 impl Executor {
@@ -124,7 +125,7 @@ impl Executor {
 
         if resource.state == ResourcePhase::Stopped {
             // An address that Hearth removed when the lease expired is restored.
-            return is_assigned && (resource.stopped_in_maintenance || !resource.needs_conflict_probe);
+            return is_assigned && (resource.stopped_in_maintenance || resource.ownership != Ownership::Contested);
         }
 
         let node = self.cluster_state.as_ref().and_then(|state| state.nodes.get(&self.local));
@@ -206,7 +207,9 @@ impl Executor {
         if *outcome == OpOutcome::NotRunning {
             resource.set_stopped();
             resource.stopped_in_maintenance = is_assigned;
-            resource.needs_conflict_probe |= resource.is_address();
+            if resource.is_address() {
+                resource.ownership.contest();
+            }
         }
 
         if let Some((code, message)) = failure.filter(|_| is_assigned && !is_known) {

@@ -14,6 +14,7 @@ use crate::local::{
 };
 use crate::outbox::local_member;
 use crate::outcome::{failure_of, timeout_message};
+use crate::ownership::Ownership;
 use crate::reporting::align_announcement;
 use crate::{Executor, ExecutorOutput, ResourceEventKind};
 
@@ -128,7 +129,7 @@ impl Executor {
                 let is_unchanged = is_same_definition(&running, &resource.spec);
                 resource.started_spec = Some(if is_unchanged { resource.spec.clone() } else { running });
                 resource.state = ResourcePhase::Running;
-                resource.is_acquired = true;
+                resource.ownership.adopt();
                 resource.monitor_at = resource.first_monitor_at(id, now);
                 resource.announce_at = resource.is_address().then_some(now);
 
@@ -165,7 +166,9 @@ impl Executor {
                 // group have then lost their predecessor. If it is an address, another node may have taken it over
                 // since.
                 resource.restarting = is_assigned && !resource.is_address() && !is_added_instance;
-                resource.needs_conflict_probe |= is_assigned && resource.is_address();
+                if is_assigned && resource.is_address() {
+                    resource.ownership.contest();
+                }
                 resource.stopped_in_maintenance = is_assigned && in_maintenance;
                 return;
             }
@@ -213,7 +216,7 @@ impl Executor {
         resource.started_at = None;
         if is_unmanaged {
             resource.stopped_in_maintenance = false;
-            resource.is_acquired = true;
+            resource.ownership.adopt();
             resource.monitor_at = resource.first_monitor_at(id, now);
             return emit_event(
                 out,
@@ -243,8 +246,7 @@ impl Executor {
             None => {
                 resource.state = ResourcePhase::Running;
                 resource.started_spec = Some(op.spec.clone());
-                resource.is_acquired = true;
-                resource.needs_conflict_probe = false;
+                resource.ownership = Ownership::Acquired;
                 resource.restarting = false;
                 resource.stopped_in_maintenance = false;
                 resource.is_error_reported = false;
@@ -271,7 +273,7 @@ impl Executor {
                     // again (R-LEASE-11).
                     Some(change) if change.ends_ownership() => {
                         resource.state = ResourcePhase::Dirty(DirtyReason::Cancelled);
-                        resource.needs_conflict_probe = true;
+                        resource.ownership.contest();
                         emit_event(
                             out,
                             ResourceEventKind::AddressExpired,
@@ -286,7 +288,9 @@ impl Executor {
             Some(failure) => failure,
         };
 
-        resource.needs_conflict_probe |= resource.is_lost_while_starting();
+        if resource.is_lost_while_starting() {
+            resource.ownership.contest();
+        }
         resource.pending_change = None;
         if !is_repair {
             resource.started_spec = Some(op.spec.clone());
@@ -416,7 +420,7 @@ impl Executor {
             // (R-LEASE-11).
             (true, true) => {
                 resource.set_stopped();
-                resource.needs_conflict_probe = true;
+                resource.ownership.contest();
             }
             (true, false) => {
                 resource.state = ResourcePhase::Missing;

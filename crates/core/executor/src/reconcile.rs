@@ -19,6 +19,7 @@ use crate::local::{
 };
 use crate::migration::MigrationRole;
 use crate::outbox::local_member;
+use crate::ownership::Ownership;
 use crate::{Executor, ExecutorOutput, ExecutorTimer, ResourceEventKind};
 
 /// The reason why a resource that should run here cannot start now.
@@ -365,8 +366,11 @@ impl Executor {
         };
         resource.is_address()
             && resource.spec.probe_before_add
-            && !resource.is_acquired
-            && (resource.needs_conflict_probe || self.cluster_state.as_ref().is_some_and(may_be_in_use))
+            && match resource.ownership {
+                Ownership::Free => self.cluster_state.as_ref().is_some_and(may_be_in_use),
+                Ownership::Contested | Ownership::Withdrawn => true,
+                Ownership::Acquired | Ownership::Disputed => false,
+            }
     }
 
     /// Records a new operation on the resource, and appends the request to run it.

@@ -154,7 +154,9 @@ impl Executor {
 
         let before = core::mem::replace(&mut resource.state, ResourcePhase::Stopped);
         // Another node may have taken the address while this one had no lease (R-MEM-7).
-        resource.needs_conflict_probe |= resource.is_address() && (!has_lease || resource.withdrawn);
+        if resource.is_address() && !has_lease {
+            resource.ownership.contest();
+        }
         resource.set_stopped();
         resource.retry_at = now;
         resource.last_stop_index = applied_index;

@@ -469,8 +469,7 @@ impl ResourceHarness {
             (
                 resource.has_outdated_definition(),
                 resource.restarting,
-                resource.is_acquired,
-                (resource.needs_conflict_probe, resource.withdrawn),
+                resource.ownership,
                 resource.pending_change.is_some(),
                 resource.has_interface
             ),

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::lease::participation::may_resume_alone;
-use crate::lease::{Lease, Participation};
+use crate::lease::{Continuity, Lease, Participation};
 use crate::resources::Resources;
 use crate::resources::adoption::may_adopt_address;
 use crate::{Output, Severity};
@@ -191,7 +191,8 @@ impl Lease {
         cx: &mut Context<'_>,
         held: &mut Arc<BTreeSet<ResourceId>>,
     ) -> Vec<ResourceId> {
-        let restored_alone = std::mem::take(&mut self.restored_without_peer);
+        let restored_alone =
+            std::mem::replace(&mut self.continuity, Continuity::Unbroken) == Continuity::RestoredWithoutPeer;
         let Some(state) = cx.cluster.cluster_state().filter(|_| cx.now > self.gate_open_until) else {
             return Vec::new();
         };

@@ -32,7 +32,7 @@ use hearth_cib::{ClusterState, IndexedModel, MemberState};
 use hearth_config::WatchdogDevice;
 use hearth_executor::{StartedResource, StartedResourceList, UnclearedFailure};
 use hearth_types::{ResourceId, ResourceSpec, Table, Timestamp};
-use participation::Suspension;
+use participation::TakeoverDoubt;
 use rules::{LeaseInputs, LeaseTerm};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,12 +42,23 @@ use std::time::Duration;
 /// The maximum time from issuing a watchdog ping under a valid lease until the ping reaches the device (R-TAKE-2).
 pub(crate) const MAX_WATCHDOG_PING_DELAY: Duration = Duration::from_secs(1);
 
+/// The last interruption of the lease, until its consequences have been drawn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Continuity {
+    Unbroken,
+    /// The lease has ended, and has not been restored since.
+    Expired,
+    /// The lease was restored without contact with the peer, and no address has been served under it yet.
+    RestoredWithoutPeer,
+}
+
 /// This node's lease, and the mechanisms that enforce it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Lease {
     /// True once this daemon has established that its cluster state is current (R-LEASE-5).
     confirmed: bool,
-    suspended: Option<Suspension>,
+    doubt: TakeoverDoubt,
+    continuity: Continuity,
     /// The last time that this daemon lost its lease or its confirmation, or saw a change among the peers. For
     /// `deadtime` after that time, heartbeats may request an immediate response, because a response may restore the
     /// lease.
@@ -109,18 +120,6 @@ pub(crate) struct Lease {
     #[serde(default)]
     #[serde(rename = "idle_before")]
     idle_time_before_start: Option<Duration>,
-    /// True if a peer that shows a sign of life may have taken over while this node was paused or isolated.
-    #[serde(default)]
-    #[serde(rename = "doubts")]
-    suspects_takeover: bool,
-    /// True if the lease was restored without contact with the peer, and no address has been served under it yet.
-    #[serde(default)]
-    #[serde(rename = "returns_alone")]
-    restored_without_peer: bool,
-    /// True if the lease has ended and has not been restored since.
-    #[serde(default)]
-    #[serde(rename = "ended")]
-    has_expired: bool,
     /// True if any local resource was not confirmed stopped at the last evaluation.
     #[serde(rename = "holding")]
     holds_resources: bool,
@@ -231,7 +230,8 @@ impl Lease {
         let inherited_resources = boot_note.started_resources.iter().cloned().collect();
         Lease {
             confirmed,
-            suspended: None,
+            doubt: TakeoverDoubt::None,
+            continuity: Continuity::Unbroken,
             last_change_at: now,
             inherited_resources,
             inherited_lease_end,
@@ -252,9 +252,6 @@ impl Lease {
             served_without_peers_until: Timestamp::ZERO,
             last_held_resources_at: Timestamp::ZERO,
             idle_time_before_start: None,
-            suspects_takeover: false,
-            restored_without_peer: false,
-            has_expired: false,
             holds_resources: false,
             state_confirmed_at: Timestamp::ZERO,
             started_resources: StartedResourceList::default(),
@@ -327,7 +324,7 @@ impl Lease {
 
     /// Returns true if this node was paused or cut off, and has not yet ruled out that a peer took over meanwhile.
     pub(crate) fn may_have_been_replaced(&self) -> bool {
-        self.suspects_takeover || self.is_suspended()
+        !matches!(self.doubt, TakeoverDoubt::None)
     }
 
     /// Describes the sign of life of a peer that may have taken over while this node was paused or cut off (R-MEM-6).
@@ -418,19 +415,26 @@ impl Lease {
     ) -> (Arc<BTreeSet<ResourceId>>, Vec<ResourceId>) {
         let now = cx.now;
         let timing = cx.cluster.config().cluster.timing;
-        let listened_long_enough = self.suspended.is_some_and(|suspension| {
+        let listened_long_enough = self.suspension().is_some_and(|suspension| {
             // The peer may have taken over and then frozen, with a lease that is longer than the local one (R-LEASE-14).
             let deadtime =
                 cx.cluster.any_pair_peer().map_or(timing.deadtime, |peer| cx.cluster.longest_deadtime(&peer));
             now.since(suspension.since) >= deadtime
         });
         if listened_long_enough && !sees_unresolved_epoch(cx.cluster) {
-            self.suspects_takeover = true;
             // The peer may have raised its deadtime meanwhile, so the addresses are probed before they answer again.
-            self.restored_without_peer |= cx.cluster.any_pair_peer().is_some() || cx.cluster.allows_minority();
-            self.end_suspension(&mut cx.shared(), "no heartbeat arrived from another node within deadtime");
+            let may_have_peer = cx.cluster.any_pair_peer().is_some() || cx.cluster.allows_minority();
+            if may_have_peer && self.continuity == Continuity::Unbroken {
+                self.continuity = Continuity::RestoredWithoutPeer;
+            }
+            let reason = "no heartbeat arrived from another node within deadtime";
+            self.end_suspension(&mut cx.shared(), TakeoverDoubt::SuspectsTakeover, reason);
         }
-        self.suspects_takeover = self.suspects_takeover && cx.cluster.describe_possible_successor(now).is_some();
+        if matches!(self.doubt, TakeoverDoubt::SuspectsTakeover)
+            && cx.cluster.describe_possible_successor(now).is_none()
+        {
+            self.doubt = TakeoverDoubt::None;
+        }
 
         let holding = resources.executor().may_have_active_resources();
         if holding || self.holds_resources {
@@ -450,19 +454,16 @@ impl Lease {
         self.term = rules::lease_term(&inputs);
         if had_lease && self.term == LeaseTerm::No {
             self.last_change_at = now;
-            self.has_expired = true;
-        } else if self.term != LeaseTerm::No
-            && std::mem::take(&mut self.has_expired)
-            && rules::depends_on_ping_nodes(&inputs)
-        {
-            // The same ping nodes may have allowed the peer to take over while this node had no lease (R-LEASE-5).
-            self.begin_suspension(cx);
-        }
-
-        if !had_lease && self.term != LeaseTerm::No {
+            self.continuity = Continuity::Expired;
+        } else if !had_lease && self.term != LeaseTerm::No {
+            if self.continuity == Continuity::Expired && rules::depends_on_ping_nodes(&inputs) {
+                // The same ping nodes may have allowed the peer to take over while this node had no lease (R-LEASE-5).
+                self.begin_suspension(cx);
+            }
             let no_peer_alive = cx.cluster.members().peers().all(|(_, peer)| !peer.is_alive());
             let had_expired = !held.is_empty() && self.inherited_lease_end.is_none_or(|end| end <= now);
-            self.restored_without_peer = had_expired && no_peer_alive && cx.cluster.is_sole_voter();
+            let is_alone = had_expired && no_peer_alive && cx.cluster.is_sole_voter();
+            self.continuity = if is_alone { Continuity::RestoredWithoutPeer } else { Continuity::Unbroken };
         }
 
         let withdrawn = self.withdraw_carrierless_addresses(&mut cx.shared(), &held);

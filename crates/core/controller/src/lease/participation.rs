@@ -36,6 +36,17 @@ pub(super) struct Suspension {
     last_message_number: MessageNumber,
 }
 
+/// The progress of this node in ruling out that a peer took over while this node was paused or cut off.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum TakeoverDoubt {
+    /// There is no reason to assume a takeover.
+    None,
+    /// The node is suspended, and is listening for its peers.
+    Listening(Suspension),
+    /// No heartbeat has arrived, but a peer that may have taken over shows a sign of life (R-MEM-6).
+    SuspectsTakeover,
+}
+
 /// Returns true if a reachable peer is in a newer or diverged epoch, or its current incarnation has not reported an
 /// epoch yet. The nodes must first settle which of them continues, or both would serve.
 pub(super) fn sees_unresolved_epoch(cluster: &Cluster) -> bool {
@@ -63,7 +74,8 @@ impl Lease {
         let (timing, state) = (&cluster.config().cluster.timing, cluster.cluster_state());
         let past_half = matches!(self.term, LeaseTerm::Until(end) if end.since(now) < cluster.lease() / 2);
         let lacks_lease = state.is_some_and(ClusterState::has_leases) && !self.term.is_valid_at(now);
-        let since = self.suspended.map_or(self.last_change_at, |suspension| suspension.since.max(self.last_change_at));
+        let since =
+            self.suspension().map_or(self.last_change_at, |suspension| suspension.since.max(self.last_change_at));
         let changed_recently = now.since(since) < timing.deadtime;
         let awaits_peers = lacks_lease || self.participation() != Participation::Full;
         past_half || (changed_recently && awaits_peers)
@@ -71,7 +83,7 @@ impl Lease {
 
     /// Returns the extent to which this node may act on its cluster state.
     pub(crate) fn participation(&self) -> Participation {
-        match (self.confirmed, self.suspended) {
+        match (self.confirmed, self.suspension()) {
             (false, _) => Participation::Unconfirmed,
             (true, Some(_)) => Participation::Listening,
             (true, None) => Participation::Full,
@@ -101,20 +113,23 @@ impl Lease {
     }
 
     pub(crate) fn is_suspended(&self) -> bool {
-        self.suspended.is_some()
+        self.suspension().is_some()
     }
 
-    pub(super) fn end_suspension(&mut self, cx: &mut Context<'_>, reason: &str) {
-        if self.suspended.take().is_some() {
-            cx.note(
-                Severity::Info,
-                RESUMED_EVENT,
-                cx.cluster.local().clone(),
-                format!("This node is resuming normal operation: {reason}."),
-            );
-            self.next_gate_tick_at = cx.now;
-            cx.fx.announce_burst = true;
+    pub(super) fn suspension(&self) -> Option<Suspension> {
+        match self.doubt {
+            TakeoverDoubt::Listening(suspension) => Some(suspension),
+            TakeoverDoubt::None | TakeoverDoubt::SuspectsTakeover => None,
         }
+    }
+
+    /// Ends the suspension for `reason`, with the `doubt` that remains.
+    pub(super) fn end_suspension(&mut self, cx: &mut Context<'_>, doubt: TakeoverDoubt, reason: &str) {
+        self.doubt = doubt;
+        let text = format!("This node is resuming normal operation: {reason}.");
+        cx.note(Severity::Info, RESUMED_EVENT, cx.cluster.local().clone(), text);
+        self.next_gate_tick_at = cx.now;
+        cx.fx.announce_burst = true;
     }
 
     /// Confirms this node, and ends its suspension, if `heartbeat` shows that the local cluster state is current
@@ -151,7 +166,9 @@ impl Lease {
         }
 
         self.state_confirmed_at = now;
-        self.suspects_takeover = false;
+        if !self.is_suspended() {
+            self.doubt = TakeoverDoubt::None;
+        }
         if !self.confirmed {
             self.set_confirmed();
             let text = format!("{} has confirmed this node's cluster state.", heartbeat.from);
@@ -162,10 +179,10 @@ impl Lease {
         let received =
             heartbeat.peers.iter().find(|report| report.node == *cluster.local()).map(|report| report.last_received);
         if self
-            .suspended
+            .suspension()
             .is_some_and(|suspension| received.is_some_and(|received| received > suspension.last_message_number))
         {
-            self.end_suspension(cx, &format!("{} has the same cluster state", heartbeat.from));
+            self.end_suspension(cx, TakeoverDoubt::None, &format!("{} has the same cluster state", heartbeat.from));
         }
     }
 
@@ -184,7 +201,7 @@ impl Lease {
     /// passed.
     pub(super) fn begin_suspension(&mut self, cx: &mut ContextMut<'_>) {
         let last_message_number = cx.cluster.members_mut().next_message_number(cx.now);
-        self.suspended = Some(Suspension { since: cx.now, last_message_number });
+        self.doubt = TakeoverDoubt::Listening(Suspension { since: cx.now, last_message_number });
         cx.fx.heartbeat_now = true;
     }
 
