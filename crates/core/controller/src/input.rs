@@ -33,7 +33,6 @@ pub enum Input {
         received_at: Timestamp,
     },
     /// The driver has refused packets since the last input of this kind (R-WIRE-1).
-    #[serde(rename = "Refused")]
     PacketsRefused {
         /// The link on which the packets arrived.
         link: LinkId,
@@ -49,7 +48,6 @@ pub enum Input {
         /// The affected link.
         link: LinkId,
         /// The reason why the link cannot be used, or `None` if it is open.
-        #[serde(rename = "trouble")]
         error: Option<String>,
     },
     /// The carrier of an interface, taken from its underlying physical ports (R-MEM-7). Sent once and then on each
@@ -61,7 +59,6 @@ pub enum Input {
         carrier: Carrier,
     },
     /// The interface on which this node would serve a virtual IP. Sent at startup and on each change.
-    #[serde(rename = "AddressHome")]
     AddressInterface {
         /// The address resource.
         resource: ResourceId,
@@ -77,7 +74,6 @@ pub enum Input {
         /// The time at which the matching echo request was sent.
         sent_at: Timestamp,
         /// The member of a ping group that replied, or `None` for a single ping node.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         from: Option<std::net::IpAddr>,
     },
     /// A resource operation has finished.
@@ -95,7 +91,6 @@ pub enum Input {
         /// The agent's output. `Ok` confirms the action, and `Err` means that its effect is unknown.
         result: Result<String, String>,
         /// The time that the command took.
-        #[serde(rename = "took")]
         duration: Duration,
     },
     /// The timeouts that the fence agents recommend in their meta-data. They are stored in
@@ -114,34 +109,28 @@ pub enum Input {
         /// The script's last output if it exited with 0, or else the reason why the delivery is not confirmed.
         result: Result<String, String>,
         /// The time since the invocation was requested.
-        #[serde(rename = "took")]
         duration: Duration,
     },
     /// One round of address probes was sent for all of these virtual IPs ([`Output::ProbeAddresses`]).
-    #[serde(rename = "WireRound")]
     AddressProbesSent {
         /// The address resources.
         resources: Vec<ResourceId>,
     },
     /// Another host has replied to an address probe in a way that shows that it is alive and has the address
     /// (R-TAKE-18).
-    #[serde(rename = "WireAnswered")]
     AddressProbeAnswered {
         /// The address resource.
         resource: ResourceId,
         /// The hardware address of the responder.
         hardware: String,
         /// Whether the evidence is an echo reply, and not an ARP reply or a neighbour advertisement.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_echo: bool,
     },
     /// An address probe could not be sent.
-    #[serde(rename = "WireTrouble")]
     AddressProbeFailed {
         /// The address resource.
         resource: ResourceId,
         /// The reason for the failure.
-        #[serde(rename = "trouble")]
         error: String,
     },
     /// One of the peer's own addresses has replied to an ARP, ND or ICMP probe ([`Output::ProbePeer`]).
@@ -149,10 +138,8 @@ pub enum Input {
         /// The peer.
         node: NodeName,
         /// The hardware address that answered; `None` for an echo reply that may have been routed.
-        #[serde(default)]
         hardware: Option<String>,
         /// Whether the evidence is an echo reply, and not an ARP reply or a neighbour advertisement.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_echo: bool,
     },
     /// An echo request of the peer's daemon has arrived. The driver reports these during [`Output::ProbePeer`].
@@ -165,28 +152,21 @@ pub enum Input {
         change: AddressChange,
     },
     /// The result of an inspection of the address gate.
-    #[serde(rename = "GateSeen")]
     GateChecked {
         /// True if the nftables table, chains and sets are intact.
-        #[serde(rename = "whole")]
         is_intact: bool,
         /// A description of the problem, if there is one.
-        #[serde(rename = "trouble")]
         error: Option<String>,
     },
     /// The properties that the watchdog's driver reports once the watchdog is armed, or the reason why it could not be
     /// armed or has failed (R-LEASE-7).
-    #[serde(rename = "WatchdogSeen")]
     WatchdogStatus(Result<hearth_wire::Watchdog, String>),
     /// Whether [`Output::ResetSelf`] could reset this node. Sent at startup and after a reload if ha.cf enables
     /// self-fencing, and when a reset has failed.
-    #[serde(rename = "SelfFenceSeen")]
     SelfFenceStatus(Result<(), String>),
     /// The result of reading this node's slot on the shared disk ([`Output::Slot`]).
-    #[serde(rename = "SlotSeen")]
     SlotRead(Result<crate::lease::fence_slot::SlotRead, String>),
     /// The result of an access to the tiebreaker disk ([`Output::Tiebreaker`]).
-    #[serde(rename = "TiebreakerSeen")]
     TiebreakerRead(Result<crate::lease::disk_lock::TiebreakerResponse, String>),
     /// All writes up to and including this ticket are durable.
     Persisted {
@@ -217,7 +197,6 @@ pub enum Input {
         address: std::net::IpAddr,
     },
     /// The client that was waiting for replies to a request has disconnected.
-    #[serde(rename = "RequestEnded")]
     ClientDisconnected {
         /// The token of the request.
         token: u64,
@@ -245,14 +224,12 @@ pub enum Input {
         reason: PacketErrorKind,
     },
     /// A process that a service depends on has exited, or the state of a watched resource has changed.
-    #[serde(rename = "ProcessEnded")]
     ProcessExited {
         /// The affected resource.
         resource: ResourceId,
     },
     /// Aligns this node's heartbeats with those of a peer. The next heartbeat is moved to `at` if that is earlier, and
     /// later ones follow from there.
-    #[serde(rename = "Rhythm")]
     AlignHeartbeat {
         /// The proposed time of the next heartbeat.
         at: Timestamp,
@@ -263,10 +240,8 @@ pub enum Input {
         number: u64,
     },
     /// The driver has sent a heartbeat again under new numbers, as [`crate::Repeater`] specifies (R-MEM-10).
-    #[serde(rename = "Repeated")]
     HeartbeatRepeated {
         /// The message number of the original heartbeat.
-        #[serde(rename = "of")]
         original: MessageNumber,
         /// The message number of the last repetition.
         number: MessageNumber,
@@ -282,7 +257,6 @@ pub enum Input {
         precedence: crate::ReloadPrecedence,
     },
     /// The configuration files that [`Output::InstallVersion`] requested could not be installed.
-    #[serde(rename = "NotInstalled")]
     InstallFailed {
         /// The number of the version.
         number: u64,

@@ -48,7 +48,6 @@ pub enum Output {
         /// The time limit for the command.
         timeout: Duration,
         /// The time of the last packet from the target, or `None` if this incarnation has received none.
-        #[serde(rename = "heard_at")]
         last_packet_at: Option<Timestamp>,
     },
     /// Kill the program of a fence command. Its result is no longer needed.
@@ -80,7 +79,6 @@ pub enum Output {
     },
     /// Close the address gate for these virtual IPs at once, and remove them before doing anything else. Does not wait
     /// for [`Output::Persist`].
-    #[serde(rename = "GateShut")]
     CloseGate {
         /// The virtual IPs.
         resources: Vec<ResourceId>,
@@ -105,13 +103,11 @@ pub enum Output {
     /// Read this node's slot on the shared disk periodically, and write the given state there before each read.
     Slot {
         /// The operation and its disk, or `None` to stop accessing the disk.
-        #[serde(rename = "order")]
         command: Option<crate::lease::fence_slot::SlotCommand>,
     },
     /// Perform an operation on the tiebreaker disk, at once and then periodically.
     Tiebreaker {
         /// The operation and its disk, or `None` to stop accessing the disk.
-        #[serde(rename = "order")]
         command: Option<crate::lease::disk_lock::TiebreakerCommand>,
     },
     /// Close the watchdog, which disarms it.
@@ -120,19 +116,16 @@ pub enum Output {
     /// (R-LEASE-6). Does not wait for [`Output::Persist`]. A failure is reported as [`Input::SelfFenceStatus`].
     ResetSelf {
         /// A description of the resources that did not stop.
-        #[serde(rename = "what")]
         description: String,
     },
     /// Set the complete list of virtual IPs that the address gate filters, and whose kernel events the driver watches.
     /// An address is included as soon as the cluster state names it.
-    #[serde(rename = "Guard")]
     ConfigureGate {
         /// The address resources.
         resources: Vec<hearth_types::ResourceSpec>,
     },
     /// Probe the network for exactly these virtual IPs every 20 ms, until the next output of this kind (R-TAKE-6). Does
     /// not wait for [`Output::Persist`], so it may precede the [`Output::ConfigureGate`] that names the addresses.
-    #[serde(rename = "AskWire")]
     ProbeAddresses {
         /// The virtual IPs.
         resources: Vec<ResourceId>,
@@ -161,14 +154,12 @@ pub enum Output {
     },
     /// Write the note in /run that the next daemon with the same boot id reads (R-TAKE-4). The note is not durable, and
     /// no output waits for it.
-    #[serde(rename = "Volatile")]
     WriteBootNote {
         /// The note as JSON.
         text: LazyText,
     },
     /// Store the end of the lease for the next daemon to inherit (R-TAKE-4). This is cheap, and happens at each
     /// renewal. Does not wait for [`Output::Persist`].
-    #[serde(rename = "VolatileLease")]
     WriteLeaseEnd {
         /// The end of the lease.
         until: Timestamp,

@@ -39,16 +39,12 @@ pub struct Start {
     /// The log lines that follow the state file, oldest first. The reader omits a torn last line.
     pub log: Vec<String>,
     /// The content of the note in /run, if it was written under the current boot id.
-    #[serde(rename = "volatile")]
     pub boot_note_json: Option<String>,
     /// The end of the previous daemon's lease, if it was written under the current boot id.
-    #[serde(rename = "volatile_lease")]
     pub previous_lease_end: Option<Timestamp>,
     /// The wall time since the state was last written, if known. It is used only in messages.
-    #[serde(default)]
     pub written_ago: Option<Duration>,
     /// True for `hearthd --adopt`: keep the resources that are found running, if this node has never been a member.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopt: bool,
     /// The current time.
     pub now: Timestamp,
@@ -77,7 +73,6 @@ pub enum TimerKind {
     /// An operation or a group is waiting for this time.
     Operation,
     /// The replicated log needs a tick or a retransmission.
-    #[serde(rename = "Ledger")]
     Log,
 }
 

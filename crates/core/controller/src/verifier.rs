@@ -43,7 +43,6 @@ pub(crate) struct ChangeVerifier {
     is_confirmed: bool,
     down_since: Option<Timestamp>,
     /// The time of the next evaluation.
-    #[serde(rename = "due")]
     pub(crate) next_check_at: Timestamp,
 }
 

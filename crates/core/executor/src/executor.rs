@@ -14,7 +14,7 @@ use hearth_types::{
 use serde::{Deserialize, Serialize};
 
 use crate::index::ResourceIndex;
-use crate::local::{DirtyReason, LocalResource, ResourcePhase, is_default};
+use crate::local::{DirtyReason, LocalResource, ResourcePhase};
 use crate::outbox::{ReportOutbox, local_member};
 use crate::started::StartedResourceList;
 use crate::{
@@ -30,97 +30,63 @@ const REVISION_PERIOD: Duration = Duration::from_millis(250);
 pub struct Executor {
     pub(crate) local: NodeName,
     pub(crate) incarnation: Incarnation,
-    #[serde(rename = "record")]
     pub(crate) cluster_state: Option<ClusterState>,
-    #[serde(rename = "rights")]
     pub(crate) permissions: Permissions,
     pub(crate) policy: ExecutorPolicy,
-    #[serde(default)]
-    #[serde(rename = "failing")]
     pub(crate) failure_policy: FailurePolicy,
     /// The ordering graph that the executor currently uses.
-    #[serde(default, skip_serializing_if = "Graph::is_empty")]
     pub(crate) graph: Graph,
     /// The stop order that the previous daemon has saved, until the first graph is activated.
-    #[serde(default, skip_serializing_if = "Graph::is_empty")]
     pub(crate) inherited_graph: Graph,
     /// The ordering graph from this node's files, as a tuple: the digest of the resources, the graph, and whether it
     /// has been activated.
-    #[serde(default, skip_serializing_if = "is_default")]
-    #[serde(rename = "configured")]
     pub(crate) configured_graph: (u64, Graph, bool),
-    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) context: NodeContext,
     /// The peers that can respond to a change of the cluster state, with their incarnations. `None` means that all
     /// peers are assumed to respond.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) peers: Option<BTreeMap<NodeName, Incarnation>>,
-    #[serde(default, skip_serializing_if = "crate::local::is_default")]
     pub(crate) intentions: PlannerIntentions,
     /// The groups whose assignments are about to change.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) undecided_groups: BTreeSet<GroupId>,
     /// The groups whose `needs::` checks do not all pass on this node.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) unmet_checks: BTreeMap<GroupId, UnmetCheck>,
     /// True if this node has the attribute `maintenance`.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) node_in_maintenance: bool,
     /// The time until which the planner may take back a stop that it has decided long ago.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) revision_ends_at: Timestamp,
     pub(crate) stop_everything: bool,
     pub(crate) now: Timestamp,
     /// True if both the permissions and the cluster state allow this node to keep its resources, as of the last input.
-    #[serde(rename = "kept")]
     pub(crate) has_lease: bool,
     pub(crate) resources: BTreeMap<ResourceId, LocalResource>,
     pub(crate) outbox: ReportOutbox,
     /// The membership generation for which `ProbesDone` has been sent.
-    #[serde(rename = "probes_done")]
     pub(crate) probed_generation: Option<MembershipGeneration>,
     /// The results of the requested address conflict probes. An error holds the hardware address of the host that
     /// answered, if known.
-    #[serde(rename = "wire")]
     pub(crate) conflict_results: BTreeMap<ResourceId, Result<(), Option<String>>>,
-    #[serde(rename = "need_wire")]
     pub(crate) conflict_probes: BTreeSet<ResourceId>,
     /// The virtual IPs that must not be added because they are already configured on a node, each with the reason to
     /// show in the status.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[serde(rename = "foreign")]
     pub(crate) conflicting_addresses: BTreeMap<ResourceId, String>,
     /// The conflicting addresses that the driver has been asked to adopt.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    #[serde(rename = "adopted_foreign")]
     pub(crate) addresses_being_adopted: BTreeSet<ResourceId>,
-    #[serde(rename = "adoptable")]
     pub(crate) adoptable_resources: BTreeMap<ResourceId, StartedResource>,
-    #[serde(rename = "started")]
     pub(crate) started_resources: StartedResourceList,
     /// The failures that the previous daemon left for an operator to clear. They are kept here until they can be
     /// reported to the cluster state.
-    #[serde(default)]
-    #[serde(rename = "failed_before")]
     pub(crate) inherited_failures: BTreeMap<ResourceId, UnclearedFailure>,
     /// All failures on this node that are waiting for an operator.
-    #[serde(default)]
-    #[serde(rename = "open")]
     pub(crate) open_failures: BTreeMap<ResourceId, UnclearedFailure>,
     /// The errors of the running resources whose last monitor found their script broken.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) script_errors: BTreeMap<ResourceId, String>,
-    #[serde(rename = "last_op")]
     pub(crate) last_op_id: u64,
     /// The assignments that previous daemons on this node have released, and the epoch that they belong to. They are
     /// valid in that epoch and its descendants (R-TAKE-1).
-    #[serde(rename = "remembered")]
     pub(crate) inherited_released_assignments: Option<(EpochName, BTreeMap<ResourceId, AssignmentId>)>,
     /// The next deadline. It is cached after every input, like `served_addresses`, because both are queried on every
     /// heartbeat.
-    #[serde(rename = "due")]
     next_deadline: Option<(Timestamp, ExecutorTimer)>,
-    #[serde(rename = "running")]
     pub(crate) served_addresses: Arc<BTreeSet<ResourceId>>,
     #[serde(skip)]
     pub(crate) index: ResourceIndex,

@@ -20,18 +20,13 @@ use crate::StartedResourceList;
 pub struct Permissions {
     /// True if the node may keep its resources. When this becomes false, addresses are withdrawn and stopped at once.
     /// [`ExecutorPolicy`] determines whether the other resources are stopped too.
-    #[serde(rename = "keep")]
     pub may_keep: bool,
     /// True if the node may start, restart and repair the resources that are assigned to it.
-    #[serde(rename = "start")]
     pub may_start: bool,
     /// True if the node may only restart resources that have already run here under their current assignment. Other
     /// resources may be running on another node (R-MEM-6).
-    #[serde(default)]
-    #[serde(rename = "only_again")]
     pub restart_only: bool,
     /// True if `restart_only` applies to the groups that hold data, because this node may be out of date (R-MEM-12).
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub blocks_data: bool,
     /// The time at which the permission to start resources expires, or `None` if it is valid until revoked. It is
     /// passed on to agents.
@@ -50,10 +45,8 @@ impl Permissions {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecutorPolicy {
     /// True if all resources are stopped when the lease ends, and not only addresses.
-    #[serde(rename = "stop_all_on_loss")]
     pub stop_all_on_lease_loss: bool,
     /// The kernel lifetime with which an address is added (R-LEASE-11), or `None` for no limit.
-    #[serde(rename = "lifetime")]
     pub address_lifetime: Option<Duration>,
 }
 
@@ -65,7 +58,6 @@ pub struct NodeContext {
     pub is_releasing: bool,
     /// True if the node has started in maintenance mode without stored state, and is not a member yet. Services that it
     /// finds running are left running.
-    #[serde(default)]
     pub is_adopting: bool,
 }
 
@@ -247,10 +239,8 @@ pub struct OutgoingReport {
     /// The resource that the report is about.
     pub resource: ResourceId,
     /// The highest assignment id that had been applied when the state was measured or the operation was issued.
-    #[serde(rename = "upto")]
     pub applied_index: AssignmentId,
     /// The state or failure that is reported.
-    #[serde(rename = "what")]
     pub kind: ReportKind,
 }
 
@@ -334,7 +324,6 @@ pub enum ExecutorOutput {
     /// Every resource has been probed in this membership generation, and the cluster state shows all resulting reports.
     ProbesDone,
     /// Close the address gate for these addresses at once, and remove them before anything else (R-LEASE-5).
-    #[serde(rename = "Shut")]
     WithdrawAddresses(Vec<ResourceId>),
     /// Announce an address (R-TAKE-7).
     Announce {
@@ -344,7 +333,6 @@ pub enum ExecutorOutput {
         burst: bool,
     },
     /// The complete set of addresses that need a conflict probe before they may start (R-TAKE-6).
-    #[serde(rename = "NeedWire")]
     ProbeAddresses(BTreeSet<ResourceId>),
     /// The reason why a resource is waiting has changed.
     Waiting {
@@ -357,7 +345,6 @@ pub enum ExecutorOutput {
     },
     /// Notify the other clone instances of an operation. After a pre-notification, the operation waits for
     /// [`ExecutorInput::InstancesNotified`].
-    #[serde(rename = "TellCopies")]
     NotifyInstances {
         /// The clone instance or promoted role.
         resource: ResourceId,
@@ -367,7 +354,6 @@ pub enum ExecutorOutput {
         is_done: bool,
     },
     /// Add an event to the timeline.
-    #[serde(rename = "Note")]
     Event(ResourceEvent),
     /// Save the started resources in /run for the next daemon, replacing the previous list.
     Started(StartedResourceList),

@@ -21,7 +21,6 @@ pub(crate) enum ResourcePhase {
     /// The resource is running.
     Running,
     /// The resource is a virtual IP of this node that is missing or was altered. It is restored without a stop.
-    #[serde(rename = "Gone")]
     Missing,
     /// The resource may be partly running and cannot be relied on, so it must be stopped first.
     Dirty(DirtyReason),
@@ -38,7 +37,6 @@ pub(crate) enum DirtyReason {
     Failed,
     /// The resource has migrated to another node. Its local leftovers are cleaned up with a stop once it is running
     /// there.
-    #[serde(rename = "Sent")]
     Migrated,
 }
 
@@ -61,17 +59,13 @@ pub(crate) struct RunningOp {
     pub action: OpAction,
     /// The index of the last applied log entry when the operation was issued. The result covers only assignments up to
     /// this index (R-TAKE-1).
-    #[serde(rename = "upto")]
     pub applied_index: AssignmentId,
     /// The definition with which the operation was issued.
     pub spec: Arc<ResourceSpec>,
     pub not_after: Option<Timestamp>,
     pub cancelled: bool,
     /// True if the driver will monitor the resource by itself after this operation.
-    #[serde(default)]
-    #[serde(rename = "watched")]
     pub delegates_monitor: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delay: Option<OpDelay>,
 }
 
@@ -82,7 +76,6 @@ pub(crate) struct LocalResource {
     pub spec: Arc<ResourceSpec>,
     /// The definition with which the resource was started, or `None` if it is known to be stopped. A stop must use this
     /// definition, not the latest one.
-    #[serde(rename = "running")]
     pub started_spec: Option<Arc<ResourceSpec>>,
     /// The group that contained the resource in the latest cluster state that listed it.
     pub group: GroupId,
@@ -93,22 +86,17 @@ pub(crate) struct LocalResource {
     pub op: Option<RunningOp>,
     /// The highest assignment id that this node has released by reporting the resource as stopped. The resource is
     /// never started under this id or a lower one again (R-TAKE-1).
-    #[serde(rename = "spent")]
     pub released_assignment: AssignmentId,
     /// True while the resource is being restarted in place. Later members of its group must not run meanwhile.
     pub restarting: bool,
     /// True if the resource has run here, and cannot have been assigned to another node since.
-    #[serde(default)]
     pub has_run: bool,
     pub ownership: Ownership,
     /// A change made to the address while it was being added, to be handled when that operation has finished.
-    #[serde(rename = "disturbed")]
     pub pending_change: Option<AddressChange>,
     /// True if this node has an interface for the address.
-    #[serde(rename = "home")]
     pub has_interface: bool,
     /// True if the current failure has been reported as a failed stop or a failed repair.
-    #[serde(rename = "trouble_reported")]
     pub is_error_reported: bool,
     /// The earliest time for the next start or repair.
     pub retry_at: Timestamp,
@@ -118,95 +106,58 @@ pub(crate) struct LocalResource {
     pub started_at: Option<Timestamp>,
     /// The time at which the last repair of the address was issued.
     pub repaired_at: Option<Timestamp>,
-    #[serde(rename = "repairs")]
     pub repair_count: u32,
     pub monitor_at: Option<Timestamp>,
     /// The operation that delegated the monitoring of this resource to the driver, if any.
-    #[serde(default)]
-    #[serde(rename = "watched")]
     pub delegated_monitor: Option<OpId>,
     pub announce_at: Option<Timestamp>,
     /// The number of announcements since the address was acquired.
-    #[serde(rename = "announced")]
     pub announcement_count: u32,
     /// The last reported reason why the resource is waiting.
-    #[serde(rename = "waiting")]
     pub waiting_reason: Option<String>,
     /// True if the resource was found stopped during maintenance, so that it stays stopped until maintenance ends.
-    #[serde(default)]
-    #[serde(rename = "left_off")]
     pub stopped_in_maintenance: bool,
     /// True if the resource was not found running before Hearth had to stop it in maintenance. Unlike
     /// `stopped_in_maintenance`, this outlasts the loss of the assignment (R-TAKE-10).
-    #[serde(default, skip_serializing_if = "is_default")]
     pub must_stay_stopped: bool,
     /// True if the resource has not been monitored since maintenance ended. If the first monitor finds it stopped, that
     /// does not count as a failure, because an operator may have stopped it.
-    #[serde(default)]
-    #[serde(rename = "unwatched")]
     pub needs_monitor: bool,
     /// True if a failure has been reported and is not being acted on.
-    #[serde(default)]
-    #[serde(rename = "ignored")]
     pub is_failure_ignored: bool,
     /// The action that is waiting until the other clone instances have been notified.
-    #[serde(default)]
-    #[serde(rename = "word")]
     pub notification: Option<PendingNotification>,
     /// True if another node is migrating the resource to this node, or may have done so. The resource then counts as
     /// possibly active here (R-TAKE-11).
-    #[serde(default)]
-    #[serde(rename = "arrives")]
     pub has_incoming_migration: bool,
     /// The index of the last applied log entry when the last successful stop was issued.
-    #[serde(default)]
-    #[serde(rename = "swept")]
     pub last_stop_index: AssignmentId,
     /// The resource's `op` definitions.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub operations: Operations,
     /// When each of [`Operations::explicit_monitors`] is due; empty until they are scheduled.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub monitors_due: Vec<Timestamp>,
     /// True if the resource is not expected to start soon, so that optional orders do not wait for it.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub is_stalled: bool,
     /// True if the resource kept running while a mandatory predecessor was gone, because a dependent could not stop. It restarts
     /// as soon as that is possible.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub has_outlived_predecessor: bool,
     /// True if the changed parameters could not be reloaded.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub reload_failed: bool,
     /// True if the resource was restarted while a dependent on an unresponsive node could not be stopped. The start is
     /// not reported until that dependent has stopped or its node is lost.
-    #[serde(default, skip_serializing_if = "is_default")]
-    #[serde(rename = "withholds_start")]
     pub withholds_start_report: bool,
     /// True if the demotion of this promoted role has failed. The role is then ended by stopping its clone instance.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub ends_with_instance: bool,
     /// Set if the resource was found running although Hearth did not start it, and `multiple-active` is configured.
-    #[serde(default, skip_serializing_if = "is_default")]
-    #[serde(rename = "sighting")]
     pub unexpected_instance: Option<UnexpectedInstance>,
     /// True if the configuration change that added this resource also removed resources that are still active on this
     /// node.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub is_replacement: bool,
     /// See [`crate::StartedResource::former_predecessor`].
-    #[serde(default, skip_serializing_if = "is_default")]
     pub former_predecessor: Option<ResourceId>,
     /// See [`crate::StartedResource::former_dependents`].
-    #[serde(default, skip_serializing_if = "is_default")]
     pub former_dependents: Vec<ResourceId>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub presumption: Presumption,
-}
-
-/// Returns true for a value that need not be stored.
-pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 impl LocalResource {
@@ -409,7 +360,6 @@ pub(crate) const ANNOUNCE_PERIOD: Duration = Duration::from_secs(60);
 pub(crate) struct PendingNotification {
     pub action: OpAction,
     /// True if all instances have been notified.
-    #[serde(rename = "is_heard")]
     pub is_acknowledged: bool,
 }
 

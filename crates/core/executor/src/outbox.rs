@@ -18,10 +18,8 @@ pub(crate) const MAX_PENDING_REPORTS: usize = 1024;
 pub(crate) struct ReportOutbox {
     /// The pending reports, oldest first. Only those that have been sent have a valid sequence number.
     reports: VecDeque<OutgoingReport>,
-    #[serde(rename = "sent")]
     sent_count: usize,
     /// The sequence number that was last given to a report.
-    #[serde(rename = "last")]
     last_number: u64,
 }
 

@@ -27,10 +27,8 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 struct FenceCommand {
     id: FenceId,
     device: usize,
-    #[serde(rename = "at")]
     issued_at: Timestamp,
     /// True if the command switches the power on again.
-    #[serde(rename = "on")]
     is_power_on: bool,
 }
 
@@ -65,10 +63,8 @@ pub struct FenceConfirmation {
     level: usize,
     /// The time at which the level's first command was issued. The confirmation proves that everything that the node
     /// started before this time has stopped.
-    #[serde(rename = "ordered_at")]
     pub issued_at: Timestamp,
     /// The time at which the last device confirmed.
-    #[serde(rename = "said_at")]
     pub confirmed_at: Timestamp,
 }
 
@@ -82,30 +78,20 @@ pub struct Fence {
     /// The number of devices of the current level that have confirmed.
     confirmations: usize,
     /// The time at which the level's first command was issued.
-    #[serde(rename = "begun_at")]
     level_started_at: Timestamp,
-    #[serde(rename = "rounds")]
     failed_rounds: u32,
-    #[serde(rename = "next_at")]
     not_before: Timestamp,
-    #[serde(rename = "running")]
     running_command: Option<FenceCommand>,
-    #[serde(rename = "failure")]
     last_error: Option<String>,
     confirmed: Option<FenceConfirmation>,
     /// The devices that have cut the node's power, although the rest of their level has not confirmed.
-    #[serde(rename = "left_off")]
     devices_left_off: BTreeSet<usize>,
     /// The devices that should switch the power on again, in order.
-    #[serde(rename = "on")]
     power_on_queue: Vec<usize>,
     /// The time slots in which this node may start a fencing attempt. They are set if the target may be fencing this
     /// node too.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "turns")]
     time_slots: Option<FenceTimeSlots>,
     /// True while the target is known to have been off since its last heartbeat. It cannot fence back, so no slot applies.
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     is_target_off: bool,
 }
 

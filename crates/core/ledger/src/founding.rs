@@ -85,14 +85,11 @@ pub struct Founding {
     nodes: Vec<NodeName>,
     digest: u64,
     /// The promises and acceptances of this node.
-    #[serde(rename = "consent")]
     pub acceptor_state: AcceptorState,
     /// The epochs that this node has abandoned. They must never be founded again: each already has log entries, so the
     /// same epoch name would refer to two different histories.
-    #[serde(rename = "given_up")]
     pub abandoned_epochs: Vec<EpochName>,
     attempt: Option<FoundingAttempt>,
-    #[serde(rename = "retry")]
     retry_interval: Duration,
     retry_at: Timestamp,
 }
@@ -102,10 +99,8 @@ struct FoundingAttempt {
     round: FoundingRound,
     promises: BTreeMap<NodeName, (NodeIdentity, Option<(FoundingRound, FoundingProposal)>)>,
     proposal: Option<FoundingProposal>,
-    #[serde(rename = "accepted")]
     accepted_by: Vec<NodeName>,
     /// The number of promises to wait for. Every node that promises becomes a voter.
-    #[serde(rename = "wanted")]
     required_promises: usize,
 }
 

@@ -26,10 +26,8 @@ pub struct MergePlan {
     /// The entries to propose, as one batch.
     pub entries: Vec<Entry>,
     /// Descriptions of the changes that the entries restore.
-    #[serde(rename = "restored")]
     pub restored_changes: Vec<String>,
     /// Descriptions of the operator commands that the merge discards, and that no other node knew of.
-    #[serde(rename = "dropped")]
     pub dropped_commands: Vec<String>,
     /// True if this node changed the configuration in the abandoned epoch, but the merge keeps the configuration of the
     /// current epoch.

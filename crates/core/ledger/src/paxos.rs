@@ -48,10 +48,8 @@ pub(crate) struct Paxos {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct PaxosInit {
     pub pid: u64,
-    #[serde(rename = "voters")]
     pub voter_count: u64,
     /// The number of the epoch.
-    #[serde(rename = "number")]
     pub epoch_number: u64,
     pub log: EpochLog,
 }
@@ -59,7 +57,6 @@ pub(crate) struct PaxosInit {
 /// The serialised form of [`Paxos`].
 #[derive(Serialize, Deserialize)]
 struct SerializedPaxos<B, H> {
-    #[serde(rename = "beginning")]
     initial_state: B,
     history: H,
 }
@@ -71,23 +68,18 @@ struct CallHistory {
     /// The number of calls plus the entries that they carry.
     size: usize,
     /// The number of completed election rounds.
-    #[serde(rename = "rounds")]
     completed_rounds: u64,
     /// The number of ticks in the current round.
-    #[serde(rename = "ticks")]
     ticks_in_round: u64,
     /// The replies of the current round that are not in `calls` yet.
     replies: Vec<ElectionReply>,
     /// The number of timer ticks in the current election round that have not been added to `calls` yet. The outgoing
     /// messages were collected after each of them.
-    #[serde(rename = "quiet")]
     drained_ticks: u64,
     /// True if the outgoing messages of the latest timer tick have not been collected. That tick has not been added to
     /// `calls` yet.
-    #[serde(rename = "pending")]
     has_undrained_tick: bool,
     /// True if part of the current round is already in `calls`.
-    #[serde(rename = "mixed")]
     is_round_partly_recorded: bool,
 }
 
@@ -106,16 +98,13 @@ enum PaxosCall {
     /// Replies received in the current round.
     Replies(Vec<ElectionReply>),
     /// A number of ticks, each followed by collecting the outgoing messages.
-    #[serde(rename = "Quiet")]
     DrainedTicks(u64),
     Tick,
     Receive(Box<Message<LogItem>>),
     Append(LogItem),
-    #[serde(rename = "Lead")]
     BecomeLeader,
     Reconnected(u64),
     Reconfigure(u32, Vec<u8>),
-    #[serde(rename = "Take")]
     TakeOutgoing,
 }
 

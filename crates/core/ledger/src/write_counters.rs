@@ -10,11 +10,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct WriteCounters {
     /// The write counter of the local disk when this incarnation started.
-    #[serde(rename = "began")]
     pub at_start: u64,
-    #[serde(rename = "seen")]
     pub(crate) peer_counters: BTreeMap<NodeIdentity, (u64, Incarnation)>,
-    #[serde(rename = "unwritten")]
     pub(crate) is_dirty: bool,
 }
 

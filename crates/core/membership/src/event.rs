@@ -13,7 +13,6 @@ pub enum PeerEvent {
         /// The name of the peer.
         node: NodeName,
         /// The duration of the peer's silence, or `None` if it had never been seen.
-        #[serde(rename = "silent")]
         silence: Option<Duration>,
     },
     /// A new incarnation of the peer replaced the previous one.
@@ -26,7 +25,6 @@ pub enum PeerEvent {
         new: Incarnation,
         /// True if the old incarnation had announced its shutdown or was dead, so that its heartbeats were no longer
         /// expected.
-        #[serde(rename = "was_gone")]
         was_dead_or_leaving: bool,
     },
     /// The peer's previous incarnation has become current again. This happens when the incarnation that replaced it has
@@ -44,7 +42,6 @@ pub enum PeerEvent {
         /// The name of the peer.
         node: NodeName,
         /// The duration of the silence.
-        #[serde(rename = "silent")]
         silence: Duration,
     },
     /// The peer's heartbeats arrive, but the peer does not receive this node's (R-MEM-3).
@@ -62,7 +59,6 @@ pub enum PeerEvent {
         /// The name of the peer.
         node: NodeName,
         /// The duration of the silence so far.
-        #[serde(rename = "silent")]
         silence: Duration,
     },
     /// The heartbeat of a late peer has arrived.
@@ -70,7 +66,6 @@ pub enum PeerEvent {
         /// The name of the peer.
         node: NodeName,
         /// The duration of the silence.
-        #[serde(rename = "silent")]
         silence: Duration,
         /// The most likely cause of the delay.
         cause: LateCause,
@@ -90,13 +85,11 @@ pub enum PeerEvent {
         link: LinkId,
     },
     /// Two live incarnations are using the same node name. Neither is acknowledged.
-    #[serde(rename = "Cloned")]
     DuplicateName {
         /// The duplicated name, which may be that of this node.
         node: NodeName,
     },
     /// The second incarnation with a duplicated name has been silent for `deadtime`.
-    #[serde(rename = "CloneGone")]
     DuplicateGone {
         /// The name that was duplicated.
         node: NodeName,

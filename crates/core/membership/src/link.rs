@@ -16,19 +16,14 @@ pub struct PeerLink {
     /// The sequence numbers received from the peer's current incarnation.
     pub(crate) window: SequenceWindow,
     /// The arrival time of the last fresh packet.
-    #[serde(rename = "last_heard_at")]
     pub last_received_at: Timestamp,
     /// True if the path is up.
     pub up: bool,
-    #[serde(rename = "in_a_row")]
     consecutive_packets: u8,
     /// The highest sequence number received.
-    #[serde(rename = "newest")]
     highest_sequence: u64,
     /// The number of packets received since sequence number `first_sequence`.
-    #[serde(rename = "received")]
     received_count: u64,
-    #[serde(rename = "first")]
     first_sequence: u64,
     /// The mean round-trip time in microseconds, or zero if it is unknown.
     pub rtt_us: u64,

@@ -37,13 +37,10 @@ pub enum Liveness {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RejectedPackets {
     /// The arrival time of the first packet in the current series.
-    #[serde(rename = "since")]
     pub first_at: Timestamp,
     /// The arrival time of the newest packet.
-    #[serde(rename = "at")]
     pub last_at: Timestamp,
     /// The source addresses. Packets on a serial line have none.
-    #[serde(rename = "from")]
     pub source_addresses: BTreeSet<IpAddr>,
     /// The reason why the newest packet was rejected.
     pub reason: PacketErrorKind,
@@ -61,74 +58,52 @@ pub struct PeerView {
     pub(crate) candidate: Option<Incarnation>,
     /// The newest message number of the candidate incarnation. Local heartbeats echo it, so that the candidate can
     /// verify that this node is live.
-    #[serde(rename = "candidate_newest")]
     pub(crate) candidate_newest_message: MessageNumber,
     /// The pending challenges, oldest first. Each pairs an unknown incarnation of the peer with a local message number.
     /// The incarnation replaces the current one only after it has echoed that number, which a replayed packet cannot
     /// do.
     pub(crate) challenges: Vec<(Incarnation, MessageNumber)>,
-    #[serde(rename = "replaced")]
     pub(crate) replaced_incarnations: Vec<Incarnation>,
     /// The liveness of the peer.
     pub liveness: Liveness,
     /// The arrival time of the last fresh packet on any path.
-    #[serde(rename = "last_heard_at")]
     pub last_received_at: Timestamp,
     /// The time at which the peer last became alive.
     pub alive_since: Timestamp,
     /// The arrival time of the last packet before the peer was declared dead.
-    #[serde(rename = "silent_from")]
     pub(crate) last_received_before_death: Timestamp,
     /// The arrival time of the last packet from the previous incarnation, if this node has seen one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_received_before_restart: Option<Timestamp>,
     /// The time at which the contact became one-way, and whether that has been reported.
-    #[serde(rename = "one_way")]
     pub(crate) one_way_since: Option<(Timestamp, bool)>,
     /// The last time at which the peer received a heartbeat from this node, according to its reports.
-    #[serde(rename = "heard_us_at")]
     pub received_by_peer_at: Timestamp,
     /// The newest message number received from the peer.
-    #[serde(rename = "newest")]
     pub newest_message: MessageNumber,
     /// The newest local message number that the peer has acknowledged, in any incarnation with its current identity.
-    #[serde(rename = "vouched")]
     pub acked_by_peer: Option<MessageNumber>,
     /// The `deadtime` in milliseconds that the peer granted with its newest acknowledgement (R-LEASE-14).
-    #[serde(default)]
-    #[serde(rename = "granted_ms")]
     pub granted_deadtime_ms: Option<u32>,
     /// The arrival time of the peer's newest heartbeat that this node has acknowledged, in any incarnation of the peer.
-    #[serde(rename = "last_vouched_at")]
     pub(crate) last_acked_peer_at: Option<Timestamp>,
     /// The peer's newest heartbeat.
-    #[serde(alias = "claimed")]
     pub last_heartbeat: Option<Arc<Heartbeat>>,
     /// The state of each heartbeat path to the peer.
     pub links: BTreeMap<LinkId, PeerLink>,
     /// True if the current period of silence has been reported as late.
-    #[serde(rename = "late")]
     pub(crate) is_reported_late: bool,
     /// The arrival time of the last packet from a second live incarnation.
-    #[serde(rename = "clone_seen_at")]
     pub(crate) duplicate_seen_at: Option<Timestamp>,
     /// The suspected duplicate's incarnation, its newest message number, and the count of its packets with rising
     /// numbers.
-    #[serde(rename = "clone_numbers")]
     pub(crate) duplicate_packets: (Incarnation, MessageNumber, u8),
     /// A replaced incarnation that is sending while the current one is silent.
-    #[serde(rename = "second")]
     pub(crate) fallback: Option<FallbackIncarnation>,
     /// The rejected packets that may be from this peer.
-    #[serde(default)]
-    #[serde(rename = "refused")]
     pub(crate) rejected_packets: Option<RejectedPackets>,
     /// The time until which the peer is not lost, because its host has answered for a virtual IP assigned to it.
-    #[serde(default)]
     pub(crate) serves_until: Timestamp,
     /// True if the peer has never been seen and its fence devices report it as off, so it is not booting.
-    #[serde(default)]
-    #[serde(rename = "is_called_off")]
     pub is_reported_off: bool,
 }
 
@@ -139,9 +114,7 @@ pub(crate) struct FallbackIncarnation {
     incarnation: Incarnation,
     /// The local message number that the fallback incarnation must echo. The number is chosen after the last packet of
     /// the current incarnation, so an older replay cannot contain it.
-    #[serde(rename = "asked")]
     challenge: MessageNumber,
-    #[serde(rename = "answer")]
     response: Option<ChallengeResponse>,
 }
 
@@ -149,10 +122,8 @@ pub(crate) struct FallbackIncarnation {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct ChallengeResponse {
     number: MessageNumber,
-    #[serde(rename = "at")]
     received_at: Timestamp,
     /// The creation time of the local heartbeat that the response echoed.
-    #[serde(rename = "heard_us_at")]
     received_by_peer_at: Timestamp,
 }
 

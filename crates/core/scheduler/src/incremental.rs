@@ -20,7 +20,6 @@ use serde::{Deserialize, Serialize};
 /// Only the transition in progress is serialised. The other fields are a cache, which does not affect any decision.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct IncrementalPlanner {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     transition: Option<Arc<PlacementTransition>>,
     #[serde(skip)]
     inputs: Option<(ClusterState, LiveView)>,

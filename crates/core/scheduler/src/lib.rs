@@ -145,7 +145,6 @@ pub struct GroupPlacement {
     /// The condition that the group is waiting for, if an action is due but is not possible now.
     pub blocked: Option<String>,
     /// True if `blocked`, or the reason why the group has no node, tells the operator what to do.
-    #[serde(rename = "says_way_out")]
     pub includes_remedy: bool,
     /// Whether the group should be running.
     pub demand: Demand,
@@ -159,7 +158,6 @@ pub struct Alternative {
     /// The name of the node.
     pub node: NodeName,
     /// Why the node was not chosen, phrased to follow its name.
-    #[serde(rename = "against")]
     pub rejection_reason: String,
     /// True if the node could run the group, and another node is merely better.
     pub could_run: bool,

@@ -10,7 +10,6 @@ const BITMAP_WORDS: usize = (WINDOW_BITS / 64) as usize;
 /// that is older than the window is rejected, because it may have been seen before.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct SequenceWindow {
-    #[serde(rename = "newest")]
     highest_sequence: Option<u64>,
     /// A ring of bits, indexed by the sequence number modulo [`WINDOW_BITS`].
     seen: [u64; BITMAP_WORDS],

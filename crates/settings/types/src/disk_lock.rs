@@ -9,7 +9,6 @@ pub enum DiskLockRequest {
     /// Only check that the disk works.
     Idle,
     /// Release the lock if this node holds it.
-    #[serde(rename = "rest")]
     Release,
     /// Acquire the lock, or keep it.
     Hold {
@@ -17,7 +16,6 @@ pub enum DiskLockRequest {
         /// only for display.
         epoch: u64,
         /// True if the peer is confirmed to be off, which voids any lock that it holds.
-        #[serde(rename = "other_is_off")]
         peer_is_off: bool,
     },
 }
@@ -29,9 +27,7 @@ pub enum DiskLockHolder {
     /// No node is known to hold the lock.
     Nobody,
     /// This node holds the lock.
-    #[serde(rename = "ours")]
     Local,
     /// The peer holds the lock.
-    #[serde(rename = "theirs")]
     Peer,
 }

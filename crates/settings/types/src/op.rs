@@ -94,7 +94,6 @@ pub struct OpRequest {
     /// The end of the lease, after which the agent must not start the resource (R-LEASE-5). `None` means no deadline.
     pub not_after: Option<Timestamp>,
     /// Settings from the local configuration that are not part of the resource's definition.
-    #[serde(default, skip_serializing_if = "OpOptions::is_empty")]
     pub options: OpOptions,
 }
 
@@ -105,19 +104,15 @@ pub struct OpOptions {
     /// Environment variables for an OCF agent, by full name. They override those derived from the resource.
     pub variables: Vec<(String, String)>,
     /// For [`OpAction::Reload`]: the names of the parameters that were changed, added or removed.
-    #[serde(rename = "changed")]
     pub changed_parameters: Vec<String>,
     /// True if the executor schedules every monitor of this resource. The runtime must then not repeat monitors
     /// automatically.
     pub explicit_monitors: bool,
     /// For [`OpAction::Probe`]: true if the resource counts as running unless its agent can determine its state.
-    #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub presumes_running: bool,
     /// For [`OpAction::Stop`]: true if the service has failed, so that the stop must not outlast its timeout.
-    #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub is_urgent: bool,
     /// For [`OpAction::Stop`]: true if a fault has caused the stop, so that it may outlast its timeout only while it makes progress.
-    #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub follows_fault: bool,
 }
 
@@ -155,10 +150,8 @@ pub struct OpResult {
     /// The outcome of the operation.
     pub outcome: OpOutcome,
     /// The time that the operation took.
-    #[serde(rename = "took")]
     pub duration: Duration,
     /// A note for the operator about a successful operation, for example that a stop needed SIGTERM or SIGKILL. A probe
     /// has a remark only if its outcome is presumed for lack of a usable status, and a monitor only if the script is broken.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remark: Option<String>,
 }

@@ -25,7 +25,6 @@ struct MergeProposal {
 pub(crate) struct MergeState {
     /// The latest change stamps of each peer, which order conflicting operator commands. A peer sends them before it
     /// offers its epoch.
-    #[serde(rename = "peers")]
     peer_stamps: BTreeMap<NodeName, ChangeStamps>,
     proposal: Option<MergeProposal>,
 }

@@ -16,10 +16,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct VersionInstaller {
     /// The id of the last version that was passed to the driver.
-    #[serde(rename = "seen")]
     last_version_id: Option<u64>,
     /// The id of the last version that the driver has installed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     installed_id: Option<u64>,
 }
 

@@ -26,14 +26,11 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) struct Agreement {
     channels: BTreeMap<NodeName, Channel>,
     /// The highest session number of any channel that this incarnation has opened or closed.
-    #[serde(rename = "sessions")]
     last_session: u64,
-    #[serde(rename = "next_ledger_at")]
     next_tick_at: Timestamp,
     /// The time since which enough voters have been in contact without having a DC.
     without_dc_since: Option<Timestamp>,
     /// The time of the last request for decided entries.
-    #[serde(rename = "asked_at")]
     catch_up_requested_at: Timestamp,
 }
 

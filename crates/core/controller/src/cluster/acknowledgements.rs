@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct LocalRevocation {
     /// The revoked membership generation. All lower ones are revoked too.
-    #[serde(rename = "admission")]
     pub generation: MembershipGeneration,
     /// The ticket of the write that makes the revocation durable.
     pub ticket: u64,

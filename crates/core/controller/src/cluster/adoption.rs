@@ -30,18 +30,12 @@ pub(crate) struct Adoptions {
     /// The adopting peers, each with the incarnation that reported it.
     peers: BTreeMap<NodeName, Incarnation>,
     /// The time since which the peers have listed this node as a voter of an epoch that this node has not stored.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     named_voter_since: Option<Timestamp>,
     /// True once the peers' heartbeats have shown that this node was a member before.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_former_member: bool,
 }
 
 impl Adoptions {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.local.is_none() && self.peers.is_empty()
-    }
-
     /// Returns true while this node is adopting. It leaves the resources that it found running untouched during that
     /// time.
     pub(crate) fn is_in_progress(&self) -> bool {

@@ -16,10 +16,6 @@ pub(crate) struct ForeignAddressReports {
 }
 
 impl ForeignAddressReports {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.by_node.is_empty()
-    }
-
     /// Returns the virtual IPs that `node` last reported as added outside Hearth.
     pub(crate) fn report_of(&self, node: &NodeName) -> Option<&ForeignAddresses> {
         self.by_node.get(node).map(|(_, addresses)| addresses)

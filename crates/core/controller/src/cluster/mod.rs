@@ -66,25 +66,19 @@ pub(crate) struct Cluster {
     rollback: RollbackDetector,
     unlisted: UnlistedPeers,
     /// The sender and source address of the heartbeat that will be handled next.
-    #[serde(rename = "heard_from")]
     heartbeat_source: Option<(NodeName, IpAddr)>,
     /// The source addresses of each peer's packets.
     peer_addresses: BTreeMap<NodeName, BTreeSet<IpAddr>>,
     /// The error of each heartbeat path that cannot be used, by link number.
-    #[serde(rename = "media_trouble")]
     path_errors: BTreeMap<u8, String>,
     /// The number of refused packets for each reason.
-    #[serde(rename = "refused")]
     refused_packets: BTreeMap<String, u64>,
     /// The nodes that are shutting down, which may include this one.
     leaving: BTreeSet<NodeName>,
     last_wake_at: Timestamp,
-    #[serde(rename = "ledger")]
     replica: Replica,
     /// The cluster state as it will be once the proposals of this DC are decided.
-    #[serde(rename = "pending_record")]
     pending_state: Option<ClusterState>,
-    #[serde(rename = "disk_failed")]
     disk_error: Option<String>,
     writes: crate::cluster::storage_health::PendingWrites,
     /// The ticket of the newest write.
@@ -93,38 +87,27 @@ pub(crate) struct Cluster {
     durable_ticket: u64,
     /// The membership generations that this voter no longer acknowledges (R-LEASE-3).
     revoked: BTreeMap<NodeName, LocalRevocation>,
-    #[serde(default)]
     lease_bounds: LeaseBounds,
     /// The membership generation of each node, and the first log index at which a statement can refer to that
     /// generation.
-    #[serde(rename = "admissions")]
     generations: BTreeMap<NodeName, (MembershipGeneration, Index)>,
     next_keepalive_at: Timestamp,
     /// The number of reachable ping nodes in this node's newest heartbeat.
-    #[serde(rename = "said_pings")]
     reported_pings: u16,
     shutdown: Option<Shutdown>,
     /// The tiebreaker that the peer of a pair was using, according to the previous daemon.
-    #[serde(default)]
-    #[serde(rename = "counted_before")]
     inherited_peer_tiebreaker: Option<hearth_wire::Tiebreaker>,
     /// The wall time of the boot in milliseconds since 1970, from the newest [`crate::Input::WallClock`]. The only
     /// decision that depends on it is which of two conflicting commands a merge keeps.
-    #[serde(default)]
     boot_wall_ms: Option<u64>,
     /// Wall time of the newest failure of each resource on this node, in milliseconds since 1970.
-    #[serde(default)]
     failed_at: BTreeMap<ResourceId, u64>,
-    #[serde(default, skip_serializing_if = "Adoptions::is_empty")]
     adoptions: Adoptions,
     /// The node for which each group that holds data is waiting (R-TAKE-21).
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     data_owners: BTreeMap<hearth_types::GroupId, NodeName>,
     /// The time at which those groups stop waiting for nodes that have rejoined.
-    #[serde(default)]
     data_returns_end_at: Timestamp,
     /// The nodes that a fence command of this node may still switch off.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     local_fence_targets: Vec<NodeName>,
 }
 
@@ -230,20 +213,15 @@ pub(crate) struct Shutdown {
     /// The tokens of the requests that are waiting for the shutdown to complete.
     pub tokens: Vec<u64>,
     /// True once all resources are stopped and reported.
-    #[serde(rename = "finished")]
     pub resources_stopped: bool,
     /// Set once the peer has been notified. This node may exit when the peer confirms, or at this time.
     pub leave_at: Option<Timestamp>,
     /// The time of the last request to the DC for permission to leave.
-    #[serde(rename = "said_at")]
     pub requested_at: Timestamp,
     /// The time since which this node has had no quorum, with three or more nodes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum_lost_at: Option<Timestamp>,
     pub halted: bool,
     /// Set by `hearth stop --all`.
-    #[serde(default)]
-    #[serde(rename = "together")]
     pub cluster_wide: Option<shutdown::ClusterShutdown>,
 }
 

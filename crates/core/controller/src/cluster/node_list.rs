@@ -24,9 +24,7 @@ const MAX_UNLISTED_NODES: usize = 8;
 /// cause only messages to the operator, because the packets may be replays.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct UnlistedPeers {
-    #[serde(rename = "strangers")]
     unlisted_nodes: BTreeMap<NodeName, Timestamp>,
-    #[serde(rename = "not_named_by")]
     not_listed_by: BTreeMap<NodeName, Timestamp>,
     /// The time at which this incarnation last switched to another node list, or zero if it never has.
     pub changed_at: Timestamp,

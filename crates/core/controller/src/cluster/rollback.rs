@@ -23,22 +23,17 @@ use std::collections::{BTreeSet, VecDeque};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RollbackDetector {
     /// The value of the write counter that is durable on this disk.
-    #[serde(rename = "reached")]
     durable_counter: u64,
     /// The ticket of each write in progress and the counter that it will make durable, oldest first.
-    #[serde(rename = "under_way")]
     pending: VecDeque<(u64, u64)>,
     /// True while this incarnation stays out of the replicated log, so that the peers have time to report a rollback.
     pub listening: bool,
     /// The peers whose rollback has been logged.
-    #[serde(rename = "told")]
     reported_peers: BTreeSet<NodeName>,
     /// The reason why this node has taken a new identity. It is cleared when the node rejoins.
-    #[serde(rename = "forgot")]
     pub identity_change_reason: Option<String>,
     /// The last message number that this node used under a previous identity. Reports on messages up to this one refer
     /// to that identity.
-    #[serde(rename = "named_at")]
     pub identity_changed_at: MessageNumber,
 }
 

@@ -11,13 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ClusterShutdown {
     /// The daemons that should also stop. A daemon that is restarted meanwhile keeps running.
-    #[serde(rename = "runs")]
     pub incarnations: BTreeMap<NodeName, Incarnation>,
     /// The peers that have reported that all their resources are stopped.
-    #[serde(rename = "idle")]
     pub stopped_peers: BTreeSet<NodeName>,
     /// The time at which the peers were last notified, and whether this node had stopped all its resources then.
-    #[serde(rename = "told")]
     pub last_notified: Option<(Timestamp, bool)>,
 }
 

@@ -20,21 +20,15 @@ const MIN_SLOW_WRITE_TIMEOUT: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PendingWrites {
     /// The ticket and start time of each write, oldest first.
-    #[serde(rename = "under_way")]
     in_progress: VecDeque<(u64, Timestamp)>,
     /// True if the oldest write is overdue. This node makes no decisions until it completes.
-    #[serde(rename = "slow")]
     is_slow: bool,
     /// True if the last completed write was so slow that the outputs that waited for it must be checked again.
-    #[serde(default)]
     was_slow: bool,
     /// True if a slow write stored the decision to continue without the peer, and there is now evidence that the peer
     /// may be alive.
-    #[serde(default)]
-    #[serde(rename = "contradicted")]
     failover_contradicted: bool,
     /// True if the driver's test of the state disk is overdue, so that the next write would hang too.
-    #[serde(default)]
     is_hung: bool,
 }
 

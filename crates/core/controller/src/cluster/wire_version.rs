@@ -23,20 +23,14 @@ use std::time::Duration;
 pub(crate) struct WireVersions {
     /// The newest version that each peer supports according to its last packet, and the time of that packet. This
     /// includes incarnations that are not accepted yet.
-    #[serde(rename = "heard")]
     peer_max_version: BTreeMap<NodeName, (u8, Timestamp)>,
     /// The peers whose incompatibility has been logged.
-    #[serde(rename = "refused")]
     incompatible_peers: BTreeSet<NodeName>,
     /// The last logged reason why this node is incompatible with the cluster.
-    #[serde(rename = "told")]
     logged_incompatibility: Option<String>,
     /// The most recently refused packets.
-    #[serde(rename = "refused_last")]
     pub last_refused: Option<RefusedPackets>,
     /// The rate limits for log messages about refused packets, by path and reason.
-    #[serde(default)]
-    #[serde(rename = "told_refusals")]
     logged_refusals: BTreeMap<String, RefusalLog>,
 }
 
@@ -46,10 +40,8 @@ pub(crate) struct WireVersions {
 struct RefusalLog {
     at: Timestamp,
     pause: Duration,
-    #[serde(rename = "untold")]
     unlogged: u64,
     /// The time of the latest refusal.
-    #[serde(default)]
     refused_at: Option<Timestamp>,
 }
 

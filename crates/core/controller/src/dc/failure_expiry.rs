@@ -28,7 +28,6 @@ struct TrackedFailure {
     node: NodeName,
     action: OpAction,
     index: Index,
-    #[serde(rename = "at")]
     first_seen_at: Timestamp,
 }
 
@@ -50,7 +49,6 @@ impl TrackedFailure {
 /// daemon if that is later, so that no failure expires too early.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct FailureAges {
-    #[serde(rename = "known")]
     tracked: Vec<TrackedFailure>,
 }
 

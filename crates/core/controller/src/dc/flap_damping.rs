@@ -37,9 +37,7 @@ const MAX_TRACKED_LOSSES: usize = 8;
 struct FailureRecurrence {
     resource: ResourceId,
     node: NodeName,
-    #[serde(rename = "times")]
     count: u32,
-    #[serde(rename = "at")]
     last_expired_at: Timestamp,
 }
 
@@ -49,9 +47,7 @@ pub(crate) struct FlapDamping {
     /// The times at which this node learned of each node's losses, oldest first.
     losses: BTreeMap<NodeName, Vec<Timestamp>>,
     /// The membership generation of each node's last loss.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     lost_generations: BTreeMap<NodeName, MembershipGeneration>,
-    #[serde(rename = "forgotten")]
     recurrences: Vec<FailureRecurrence>,
 }
 

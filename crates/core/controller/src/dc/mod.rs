@@ -30,32 +30,20 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Dc {
     /// The inputs for which the last plan was made.
-    #[serde(rename = "planned")]
     last_plan_inputs: Option<(Index, LiveView, EpochName)>,
     /// The number of ping nodes that each node reaches, and the time from which that number counts as stable.
-    #[serde(rename = "standings")]
     ping_counts: BTreeMap<NodeName, (u16, Timestamp)>,
-    #[serde(rename = "failures")]
     failure_ages: FailureAges,
     /// The nodes and resources that are flapping.
-    #[serde(rename = "flaps")]
     flap_damping: FlapDamping,
     /// The last applied entry when the drains in progress were last evaluated.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     drains_checked_at: Option<Index>,
     /// The number of placements that have been requested from the driver.
-    #[serde(default)]
-    #[serde(rename = "placements")]
     placement_count: u64,
-    #[serde(default, skip_serializing_if = "AcceptedFailures::is_empty")]
     accepted_failures: AcceptedFailures,
     /// The groups that remain to be planned.
-    #[serde(default)]
-    #[serde(rename = "plans")]
     planning: PlanningState,
     /// The digest of the configured resources, and the index at which this DC saw it change.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "configured")]
     config_change: Option<(u64, Index)>,
 }
 

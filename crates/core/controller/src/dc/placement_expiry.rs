@@ -23,12 +23,6 @@ type FailedCheck = (NodeName, String);
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct AcceptedFailures(BTreeMap<GroupId, (Index, BTreeSet<FailedCheck>)>);
 
-impl AcceptedFailures {
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-}
-
 fn check_result(state: &ClusterState, (node, check): &FailedCheck) -> Option<bool> {
     NodeCheck::parse_result(state.attribute(node, check))
 }

@@ -31,7 +31,6 @@ const MAX_OUTDATED_PLACEMENTS: u32 = 4;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PlanningState {
     /// The incremental planner. Every group that is not pending was planned from its current state.
-    #[serde(rename = "course")]
     planner: IncrementalPlanner,
     throttle: PlanThrottle,
     /// The groups that remain to be evaluated, by their index in the model.

@@ -29,12 +29,10 @@ type ExternalConditions = (BTreeSet<NodeName>, BTreeSet<NodeName>, u64, u64);
 /// The rate limit on placement changes, with a budget of log entries for each group.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PlanThrottle {
-    #[serde(rename = "circumstances")]
     conditions: ExternalConditions,
     /// The number of the window, counted from boot.
     window: u64,
     /// The entries that were proposed for each group in this window.
-    #[serde(rename = "spent")]
     entry_counts: BTreeMap<GroupId, usize>,
     /// The groups that are waiting for `resumes_at`.
     deferred: BTreeSet<GroupId>,

@@ -13,7 +13,6 @@ pub struct Alert {
     /// The time of the event, on the node's own clock.
     pub at: Timestamp,
     /// The kind of event.
-    #[serde(rename = "what")]
     pub kind: AlertKind,
     /// The node that the alert is about.
     pub node: NodeName,
@@ -24,10 +23,8 @@ pub struct Alert {
     /// A description in one sentence.
     pub text: String,
     /// The number of similar alerts that the rate limit has suppressed since the previous alert of this series.
-    #[serde(rename = "left_out")]
     pub suppressed: u32,
     /// True if another node was responsible for this alert and has died, possibly after sending it.
-    #[serde(rename = "again")]
     pub may_be_duplicate: bool,
 }
 
@@ -42,10 +39,8 @@ pub enum AlertKind {
     /// A node is lost.
     NodeLost,
     /// A lost node has rejoined.
-    #[serde(rename = "node-back")]
     NodeRejoined,
     /// A node is flapping. For a while, it gets no group that another node can run.
-    #[serde(rename = "node-left-out")]
     NodeQuarantined,
     /// Both sides of a split had continued alone. The sender keeps running, and the node in the alert stops its
     /// resources.

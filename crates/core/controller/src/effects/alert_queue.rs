@@ -23,7 +23,6 @@ const RATE_LIMIT_WINDOW: Duration = Duration::from_secs(600);
 pub(crate) struct KeptAlert {
     pub alert: Alert,
     /// The DC at that time and its incarnation, or `None` if there was no DC.
-    #[serde(rename = "by")]
     pub sender: Option<(NodeName, Option<Incarnation>)>,
 }
 
@@ -32,7 +31,6 @@ pub(crate) struct KeptAlert {
 pub(crate) struct AlertSeries {
     sent: VecDeque<Timestamp>,
     waiting: Option<Alert>,
-    #[serde(rename = "left_out")]
     suppressed: u32,
 }
 
@@ -83,32 +81,24 @@ pub(crate) struct AlertDelivery {
 pub(crate) struct AlertTest {
     pub token: u64,
     pub since: Timestamp,
-    #[serde(rename = "waits")]
     pub pending: BTreeSet<AlertId>,
-    #[serde(rename = "good")]
     pub succeeded: Vec<String>,
-    #[serde(rename = "bad")]
     pub failed: Vec<String>,
 }
 
 /// The alert state of one node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Alerts {
-    #[serde(rename = "number")]
     pub last_invocation: u64,
     pub sequence: u64,
     /// The alerts that will be sent with the current input.
     pub ready: Vec<Alert>,
     pub kept: VecDeque<KeptAlert>,
     pub series: BTreeMap<String, AlertSeries>,
-    #[serde(rename = "told")]
     pub deliveries: BTreeMap<AlertId, AlertDelivery>,
-    #[serde(rename = "trials")]
     pub tests: Vec<AlertTest>,
-    #[serde(rename = "facts")]
     pub history: AlertHistory,
     /// The counters of failovers, failures and fence attempts. They are updated even if no alert script is configured.
-    #[serde(default)]
     pub totals: FailureTotals,
 }
 
@@ -165,7 +155,6 @@ pub(crate) struct PendingTakeover {
     pub to: NodeName,
     pub reason: String,
     /// True if a fault of `from` caused the move, rather than a change of the configuration.
-    #[serde(default)]
     pub is_failover: bool,
 }
 
@@ -173,23 +162,16 @@ pub(crate) struct PendingTakeover {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct AlertHistory {
     /// The nodes whose loss has been alerted, by this node or another.
-    #[serde(rename = "lost")]
     pub lost_nodes: BTreeSet<NodeName>,
     /// The lost nodes about which this node has alerted by itself, because there was no quorum.
-    #[serde(rename = "alone")]
     pub reported_locally: BTreeSet<NodeName>,
     /// The silent peers, each with the time by which its loss should have been decided.
-    #[serde(rename = "silent")]
     pub silent_peers: BTreeMap<NodeName, Timestamp>,
     /// The last assignment of each group.
-    #[serde(rename = "homes")]
     pub last_owners: BTreeMap<GroupId, (NodeName, AssignmentId)>,
-    #[serde(rename = "taking")]
     pub takeovers: BTreeMap<GroupId, PendingTakeover>,
-    #[serde(default, skip_serializing_if = "Incidents::is_empty")]
     pub incidents: Incidents,
     /// The local failures about which this node has already alerted by itself.
-    #[serde(rename = "told")]
     pub alerted_failures: BTreeSet<(ResourceId, OpAction)>,
 }
 

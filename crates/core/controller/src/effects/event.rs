@@ -55,7 +55,6 @@ pub struct Event {
     /// A description in one sentence, for the operator.
     pub text: String,
     /// The node and the reason of a `group-assigned` event.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assignment: Option<Box<EventAssignment>>,
 }
 

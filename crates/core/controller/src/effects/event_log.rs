@@ -46,21 +46,16 @@ pub(crate) const NODE_LOSS_EVENTS: [&str; 9] = [
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EventLog {
     events: VecDeque<Arc<Event>>,
-    #[serde(rename = "next")]
     last_id: u64,
     /// The newest event of each subject, which is the default cause of the next one.
-    #[serde(rename = "latest")]
     latest_by_subject: BTreeMap<String, EventId>,
     /// The newest of [`NODE_LOSS_EVENTS`] for each node that has not reappeared since.
-    #[serde(default)]
     losses: BTreeMap<String, EventId>,
     /// The newest event that can be the reason why a group moves.
-    #[serde(rename = "fact")]
     root_cause: Option<EventId>,
     /// The event that is being handled. It is the cause of the events that are logged meanwhile.
     cause: Option<EventId>,
     /// The events that have not been emitted as outputs yet.
-    #[serde(rename = "fresh")]
     unemitted: Vec<Event>,
 }
 

@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Incidents {
     latest: BTreeMap<GroupId, Incident>,
     /// The nodes that have joined, and whose reports still come from their first probes.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub probing_nodes: BTreeSet<NodeName>,
     /// The groups whose incident the entries of the current input may have ended.
     #[serde(skip)]
@@ -22,10 +21,6 @@ pub(crate) struct Incidents {
 }
 
 impl Incidents {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.latest.is_empty() && self.probing_nodes.is_empty()
-    }
-
     pub(crate) fn latest(&self, group: &GroupId) -> Option<&Incident> {
         self.latest.get(group)
     }

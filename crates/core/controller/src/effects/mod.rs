@@ -26,21 +26,17 @@ pub(crate) struct Effects {
     /// The alerts for the operators.
     pub alerts: Alerts,
     /// The persistent problems that have already been logged, so that each is logged only once.
-    #[serde(rename = "problems")]
     logged_problems: BTreeMap<String, EventId>,
     /// The outputs, in the order in which they must be carried out.
     #[serde(skip)]
     pub out: Vec<Output>,
     /// True if a heartbeat must be sent without waiting for the keepalive interval.
-    #[serde(rename = "beat_now")]
     pub heartbeat_now: bool,
     /// True if the local virtual IPs must be announced again.
     pub announce_burst: bool,
     /// True if the cluster state has changed, so that the executor and the planner must be updated.
-    #[serde(rename = "record_changed")]
     pub state_changed: bool,
     /// True if the note for the next daemon of this boot must be rewritten.
-    #[serde(rename = "volatile_dirty")]
     pub boot_note_dirty: bool,
 }
 

@@ -35,23 +35,15 @@ const MAX_RESPONDERS: usize = 8;
 /// The state of the probe for one virtual IP.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct AddressProbe {
-    #[serde(rename = "count")]
     probes_sent: u32,
-    #[serde(rename = "first_at")]
     first_probe_at: Timestamp,
-    #[serde(rename = "last_at")]
     last_probe_at: Timestamp,
     /// The time from which the latest reply counts, and the description of the replies since the last silence.
-    #[serde(rename = "answered")]
     last_reply: Option<(Timestamp, String)>,
     /// The hardware addresses that have replied since the last silence.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     responders: BTreeSet<String>,
-    #[serde(rename = "trouble")]
     error: Option<String>,
     /// True once an event has reported that another host is answering.
-    #[serde(default)]
-    #[serde(rename = "told")]
     reply_reported: bool,
 }
 

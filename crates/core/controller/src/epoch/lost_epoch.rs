@@ -25,13 +25,10 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LostEpochs {
     /// The epoch that each peer has reported while this node has none.
-    #[serde(rename = "heard_of")]
     pub reported_epochs: BTreeMap<NodeName, EpochName>,
     /// The local epoch for which a diverged epoch has already been reported.
-    #[serde(rename = "foreign")]
     split_reported_in: Option<EpochName>,
     /// The nodes that were seen in a diverged epoch, until they join the local one.
-    #[serde(rename = "strangers")]
     pub diverged_nodes: BTreeSet<NodeName>,
 }
 

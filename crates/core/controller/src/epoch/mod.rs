@@ -44,92 +44,60 @@ use std::time::Duration;
 /// The state of takeover decisions, joins and diverged epochs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EpochState {
-    #[serde(rename = "asks")]
     address_probes: BTreeMap<ResourceId, AddressProbe>,
     /// The time since which the peer's host addresses have been probed.
-    #[serde(rename = "peer_asked_since")]
     peer_probed_since: Option<Timestamp>,
-    #[serde(rename = "peer_answered")]
     peer_replied_at: BTreeMap<NodeName, Timestamp>,
     /// The epoch in which the peer has given up its vote.
-    #[serde(rename = "resigned")]
     peer_resigned_epoch: Option<EpochName>,
     /// The time since which the peer voter has reported that it has left this epoch, and the resources that may still
     /// be running on that peer.
-    #[serde(default)]
-    #[serde(rename = "still_runs")]
     peer_still_running: Option<(Timestamp, Vec<ResourceId>)>,
     /// The condition that this node is waiting for before it continues.
-    #[serde(default)]
-    #[serde(rename = "waiting")]
     wait_condition: Option<WaitCondition>,
     /// The retransmission timers of this node's join requests.
-    #[serde(default)]
-    #[serde(rename = "asked_to_join")]
     join_retries: RetryTimers,
     invited_at: Timestamp,
     /// The retransmission timers of offers to voters that have missed an epoch.
-    #[serde(default)]
-    #[serde(rename = "offered")]
     epoch_offers: RetryTimers,
     /// The members without a vote, and when each was last sent the cluster state of a new epoch.
-    #[serde(rename = "handed")]
     snapshots_sent: BTreeMap<NodeName, Timestamp>,
     /// The time since which a peer has reported a successor of the local epoch, in which this node has no vote.
-    #[serde(rename = "ahead_since")]
     newer_epoch_seen_since: Option<Timestamp>,
     /// The nodes that have asked to join.
-    #[serde(rename = "joins")]
     join_requests: BTreeMap<NodeName, JoinRequest>,
     /// The peers that are trying to found an epoch with release 0.4.0.
     older_founders: BTreeSet<NodeName>,
     /// The nodes that have reported that they run nothing, with the incarnation that reported it.
-    #[serde(default)]
-    #[serde(rename = "idle")]
     idle_nodes: BTreeMap<NodeName, Incarnation>,
     /// The incarnation of the peer that has been notified that this node runs no resources. Used by a node of a pair
     /// that cannot write its state.
-    #[serde(default)]
-    #[serde(rename = "idle_told")]
     idle_reported_to: Option<Incarnation>,
     /// The comparison with a diverged epoch that is in progress.
-    #[serde(rename = "rival")]
     epoch_comparison: Option<EpochComparison>,
-    #[serde(rename = "met")]
     split_report: Option<SplitReport>,
     /// The split-brain in which this node's epoch was abandoned. It is kept until the local resources have stopped.
-    #[serde(rename = "split")]
     lost_split: Option<LostSplit>,
     /// The log entry that lists the resources on the losing side of a split-brain, and when it was sent to the DC. No
     /// resource starts until the cluster state shows the entry.
-    #[serde(default)]
-    #[serde(rename = "untold")]
     unrecorded_split: Option<(Entry, Timestamp)>,
     /// The epochs whose voters have lost their state, in a cluster of three or more.
-    #[serde(rename = "forgotten")]
     lost_epochs: LostEpochs,
     /// The overlap of the last split-brain that this node lost: the time for which resources may have run on both
     /// sides. The status shows it.
-    #[serde(rename = "overlap")]
     split_overlap: Option<Duration>,
     /// The time at which `overlap` was reported.
-    #[serde(default)]
-    #[serde(rename = "overlap_at")]
     overlap_reported_at: Timestamp,
     /// The split-brain overlap (the time with two possible owners) that this node sends to the winning side in its join
     /// request. It is cleared once this node is admitted, so that no split is reported twice.
-    #[serde(rename = "overlap_to_tell")]
     overlap_to_report: Option<Duration>,
     /// The time at which the current epoch began on this node.
     epoch_began_at: Timestamp,
     /// The virtual IPs that the driver is probing.
-    #[serde(rename = "asked_wire")]
     probed_addresses: BTreeSet<ResourceId>,
     /// The peers whose own addresses the driver is probing.
     probed_peers: BTreeSet<NodeName>,
     /// For each node that an operator has confirmed as off, the hardware addresses whose replies for a virtual IP are ignored.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[serde(rename = "overruled")]
     ignored_responders: BTreeMap<NodeName, BTreeMap<ResourceId, BTreeSet<String>>>,
 }
 

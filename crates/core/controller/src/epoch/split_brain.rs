@@ -35,18 +35,12 @@ pub(super) const MAX_STOP_WAIT: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct EpochComparison {
     /// The node in the diverged epoch.
-    #[serde(rename = "with")]
     peer: NodeName,
-    #[serde(rename = "own")]
     local_offer: DivergenceOffer,
-    #[serde(rename = "theirs")]
     peer_offer: Option<DivergenceOffer>,
     /// True once the peer has echoed the local offer.
-    #[serde(rename = "echoed")]
     local_offer_echoed: bool,
-    #[serde(rename = "said_at")]
     sent_at: Timestamp,
-    #[serde(rename = "won")]
     local_epoch_won: bool,
 }
 
@@ -91,16 +85,11 @@ impl Overlap {
 /// if a daemon restarts or a channel is reopened, and this state prevents duplicate events.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct SplitReport {
-    #[serde(rename = "own")]
     local_epoch: EpochName,
-    #[serde(rename = "theirs")]
     peer_epoch: EpochName,
     /// The resources that may be running on the peer, once this node has won.
-    #[serde(rename = "won")]
     loser_resources: Option<Vec<ResourceId>>,
     /// True once the split has been reported to the operator.
-    #[serde(default)]
-    #[serde(rename = "told")]
     reported: bool,
 }
 
@@ -108,12 +97,10 @@ pub(super) struct SplitReport {
 /// node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct LostSplit {
-    #[serde(rename = "since")]
     pub overlap_began_at: Timestamp,
     pub lost_at: Timestamp,
     pub peer: NodeName,
     /// True if the time with two possible owners was reported before all local resources had stopped.
-    #[serde(rename = "told")]
     pub overlap_reported: bool,
 }
 

@@ -19,10 +19,8 @@ pub(crate) struct WaitCondition {
     /// The time at which this node may stop waiting without any other event.
     pub until: Option<Timestamp>,
     /// True if the explanation says what to do if the peer is off.
-    #[serde(rename = "says_way_out")]
     pub includes_remedy: bool,
     /// True if the cause is that the peer's packets are being rejected.
-    #[serde(rename = "for_refused")]
     pub packets_rejected: bool,
 }
 

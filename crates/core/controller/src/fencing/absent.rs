@@ -29,20 +29,14 @@ const QUERY_MARGIN: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct StatusQuery {
     /// The unfinished commands, with the index of each device.
-    #[serde(rename = "open")]
     pending_commands: Vec<(FenceId, usize)>,
     /// The time of the next query. `None` if a device has reported anything other than "off", so that the cluster keeps
     /// waiting for the node.
-    #[serde(rename = "again_at")]
     retry_at: Option<Timestamp>,
     /// The time of the last response from a device.
-    #[serde(default)]
-    #[serde(rename = "answered_at")]
     last_response_at: Timestamp,
-    #[serde(default)]
     issued_at: Timestamp,
     /// True if a device has reported the node as on, in this query or an earlier one.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     was_on: bool,
 }
 

@@ -26,18 +26,13 @@ const DEVICE_STALE_AFTER: Duration = Duration::from_secs(86_400);
 /// The schedule and the results of the checks of one fence device.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DeviceCheck {
-    #[serde(rename = "running")]
     pub running_command: Option<FenceId>,
     pub due_at: Timestamp,
-    #[serde(rename = "last")]
     pub last_result: Option<(Timestamp, Result<String, String>)>,
-    #[serde(rename = "good_at")]
     pub last_success_at: Option<Timestamp>,
     /// The time of the last success before the current run of failures, or of the first failure if there was none.
-    #[serde(rename = "bad_since")]
     failing_since: Option<Timestamp>,
     /// The state in the last alert, or `None` if there was no alert or the device has recovered.
-    #[serde(rename = "told")]
     reported_state: Option<DeviceState>,
 }
 

@@ -25,20 +25,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct KeyRegistration {
     /// True if this daemon has attempted a registration.
-    #[serde(rename = "ordered")]
     attempted: bool,
     /// The generation of the last registration, or `None` if this node was not a member then.
-    #[serde(rename = "stay")]
     generation: Option<MembershipGeneration>,
     /// The running commands, with the index of each device.
-    #[serde(rename = "running")]
     running_commands: BTreeMap<FenceId, usize>,
     /// The error of each fence device that has refused to register this node's key, by device index.
-    #[serde(rename = "refused")]
     device_errors: BTreeMap<usize, String>,
-    #[serde(rename = "again_at")]
     retry_at: Timestamp,
-    #[serde(rename = "number")]
     command_count: u64,
 }
 

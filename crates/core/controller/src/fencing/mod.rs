@@ -36,91 +36,61 @@ pub(crate) struct FenceTarget {
     pub fence: Fence,
     /// The membership generation in which the cluster state marks the node as lost. `None` in a pair, which cannot
     /// record the loss until the peer has been fenced.
-    #[serde(rename = "admission")]
     generation: Option<MembershipGeneration>,
     /// The applied log index at the time of the newest fence command. The device's confirmation does not cover
     /// resources that were assigned to the node after that index (R-TAKE-1).
-    #[serde(rename = "known")]
     applied_at_command: Index,
     /// The node's incarnation, if it was alive at the time of the newest command. That is the case when it is fenced
     /// after a failed stop (R-TAKE-8).
-    #[serde(rename = "run")]
     pub incarnation: Option<Incarnation>,
     /// The newest command that was sent to a fence device for this node.
-    #[serde(rename = "told")]
     pub last_command: Option<FenceCommand>,
     /// The time until which the newest command to switch the node off may take effect.
-    #[serde(default)]
     times_out_at: Timestamp,
     /// The time of the node's last packet when the turns were computed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     heard_at: Option<Timestamp>,
 }
 
 /// A `hearth fence test` request that is waiting for device checks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct DeviceTest {
-    #[serde(rename = "token")]
     pub request_token: u64,
     pub node: NodeName,
-    #[serde(rename = "since")]
     pub requested_at: Timestamp,
-    #[serde(rename = "waits")]
     pub pending_devices: BTreeSet<usize>,
 }
 
 /// The state of all fencing operations and device checks on this node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Fencing {
-    #[serde(rename = "number")]
     last_id: u64,
     fences: BTreeMap<NodeName, FenceTarget>,
     /// The nodes that must be fenced according to the evaluation of the current input.
-    #[serde(rename = "wanted")]
     nodes_to_fence: BTreeSet<NodeName>,
-    #[serde(default)]
-    #[serde(rename = "right")]
     fencing_right: FencingRight,
     /// The nodes that an operator has confirmed as off, with a description of each confirmation.
-    #[serde(rename = "words")]
     operator_confirmations: BTreeMap<NodeName, String>,
     /// The nodes that an operator has asked to fence, with the token and start time of each waiting request.
-    #[serde(rename = "ordered")]
     manual_requests: BTreeMap<NodeName, Vec<(u64, Timestamp)>>,
     /// The nodes with a manual fence request that are healthy and idle, and are fenced only to test their devices
     /// (R-PAIR-5).
-    #[serde(default)]
-    #[serde(rename = "drills")]
     drill_targets: BTreeSet<NodeName>,
-    #[serde(rename = "checks")]
     device_checks: BTreeMap<usize, DeviceCheck>,
-    #[serde(rename = "rehearsals")]
     device_tests: Vec<DeviceTest>,
-    #[serde(rename = "past")]
     history: VecDeque<FenceAttempt>,
     /// The `hearth node confirm-off` requests that are waiting for this node to continue without the peer.
-    #[serde(rename = "told")]
     confirmation_requests: Vec<(NodeName, u64, Timestamp)>,
     /// The results of manual fence requests that have not been sent to the client yet.
-    #[serde(rename = "ended")]
     finished_requests: Vec<(NodeName, Result<String, String>)>,
-    #[serde(default)]
-    #[serde(rename = "registering")]
     disk_keys: disk_keys::KeyRegistration,
     /// The newest power status query for each node.
-    #[serde(default)]
-    #[serde(rename = "absent")]
     status_queries: BTreeMap<NodeName, absent::StatusQuery>,
     /// The time until which a cancelled command may still switch each node off.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     cancelled_until: BTreeMap<NodeName, Timestamp>,
     /// The device of each cancelled command that would have switched its node on again.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     interrupted_reboots: BTreeMap<NodeName, usize>,
-    #[serde(default)]
     probes: turns::HostProbes,
     /// The turns that the previous daemon had computed. The peer still counts by them until it has contact with this daemon.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     inherited_turns: Option<FenceTimeSlots>,
 }
 

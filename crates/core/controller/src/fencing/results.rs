@@ -31,15 +31,11 @@ pub(crate) struct FenceCommand {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FenceAttempt {
     pub node: NodeName,
-    #[serde(rename = "told")]
     command: FenceCommand,
-    #[serde(rename = "at")]
     finished_at: Timestamp,
     result: Result<String, String>,
-    #[serde(rename = "took")]
     duration: Duration,
     /// True if this result completed the confirmation that the node was off.
-    #[serde(rename = "is_fence")]
     confirmed_off: bool,
 }
 

@@ -21,18 +21,14 @@ use std::time::Duration;
 pub struct TiebreakerCommand {
     /// The request number, which increases whenever the node starts or stops requesting the disk lock. Responses that
     /// carry an earlier number are ignored.
-    #[serde(rename = "number")]
     pub request_number: u64,
     /// Path of the disk.
     pub device: String,
     /// The peer's name.
-    #[serde(rename = "other")]
     pub peer: NodeName,
     /// The desired state of the lock.
-    #[serde(rename = "want")]
     pub desired_state: DiskLockRequest,
     /// The interval between two accesses to the disk.
-    #[serde(rename = "every")]
     pub interval: Duration,
 }
 
@@ -40,10 +36,8 @@ pub struct TiebreakerCommand {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TiebreakerResponse {
     /// The request number of the [`TiebreakerCommand`] that was in effect when this disk access began.
-    #[serde(rename = "number")]
     pub request_number: u64,
     /// The time at which the last read of this disk access began.
-    #[serde(rename = "began_at")]
     pub read_began_at: Timestamp,
     /// The holder of the lock, as far as it is known.
     pub holder: DiskLockHolder,
@@ -53,19 +47,14 @@ pub struct TiebreakerResponse {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DiskLock {
     /// The last command that was sent to the driver of the tiebreaker disk.
-    #[serde(rename = "told")]
     command: Option<TiebreakerCommand>,
     /// The newest response to the current command: the time at which the disk read began, and the lock holder that it
     /// showed.
-    #[serde(rename = "answer")]
     response: Option<(Timestamp, DiskLockHolder)>,
     /// The time since which every response has shown that this node holds the lock.
-    #[serde(rename = "ours_since")]
     held_since: Option<Timestamp>,
     /// The time of the disk's last response, or of the last command if that is later.
-    #[serde(rename = "heard_at")]
     last_response_at: Timestamp,
-    #[serde(rename = "trouble")]
     error: Option<String>,
 }
 

@@ -23,7 +23,6 @@ pub struct SlotCommand {
     /// Path of the disk.
     pub device: String,
     /// The time for which this node keeps running without a successful read.
-    #[serde(rename = "patience")]
     pub timeout: Duration,
     /// The time within which the armed watchdog resets this node, as [`hearth_types::fence::reset::encode_reset_time`]
     /// encodes it, and whether the watchdog fires even if the kernel crashes. `None` if no watchdog is armed.
@@ -36,11 +35,9 @@ pub struct SlotRead {
     /// The time at which the read began. The read may have missed a poison pill that was written later.
     pub began_at: Timestamp,
     /// The read timeout that this node had already published in the slot when the read began.
-    #[serde(rename = "patience")]
     pub timeout: Duration,
     /// The node that has written a poison pill to the slot. `None` if there is no pill, or it is left over from an
     /// earlier boot.
-    #[serde(rename = "pill")]
     pub pill_sender: Option<String>,
 }
 
@@ -48,15 +45,11 @@ pub struct SlotRead {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct FenceSlot {
     /// The last command that was sent to the driver of the disk slot.
-    #[serde(rename = "told")]
     command: Option<SlotCommand>,
     /// The start of the newest successful read, and the time for which it is valid.
-    #[serde(rename = "seen")]
     last_read: Option<(Timestamp, Duration)>,
     /// The node that has sent this node a poison pill. Only a reboot clears it.
-    #[serde(rename = "pill")]
     pill_sender: Option<String>,
-    #[serde(rename = "trouble")]
     error: Option<String>,
 }
 

@@ -62,80 +62,53 @@ pub(crate) struct Lease {
     /// The last time that this daemon lost its lease or its confirmation, or saw a change among the peers. For
     /// `deadtime` after that time, heartbeats may request an immediate response, because a response may restore the
     /// lease.
-    #[serde(default)]
-    #[serde(rename = "news_at")]
     last_change_at: Timestamp,
     /// The resources that the previous daemon left running.
-    #[serde(rename = "inherited")]
     inherited_resources: Vec<StartedResource>,
     /// The end of the previous daemon's lease. Until then, the address gate may stay open for the resources that it
     /// left running.
-    #[serde(rename = "inherited_until")]
     inherited_lease_end: Option<Timestamp>,
     term: LeaseTerm,
     isolated: bool,
     /// True if an operator has confirmed all peers as off while this node was cut off, and it has been cut off ever since.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_isolation_overruled: bool,
     /// True while this node has reached no machine since its start, and still waits for one (R-MEM-12).
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     awaits_network: bool,
     /// The last time at which this node was isolated, or had reached no machine yet.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     last_isolated_at: Option<Timestamp>,
     /// The interval and the peer addresses with which the driver probes for third machines.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     third_machine_probes: Option<(Duration, Vec<std::net::IpAddr>)>,
     /// True while no group that holds data may start, because a peer may have used the data since (R-MEM-12).
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     blocks_data: bool,
     /// The addresses whose interface has had no carrier for the duration of a lease.
-    #[serde(rename = "dark")]
     carrierless_addresses: BTreeSet<ResourceId>,
-    #[serde(rename = "next_tick_at")]
     next_gate_tick_at: Timestamp,
     /// True if virtual IPs are being started. The address gate is then renewed once for all of them, at the end of the
     /// current input.
     #[serde(skip)]
     gate_tick_requested: bool,
-    #[serde(rename = "next_renew_at")]
     next_lifetime_renewal_at: Timestamp,
-    #[serde(rename = "beat_at")]
     last_heartbeat_at: Timestamp,
     /// The time of the last two-way contact with a peer in this node's epoch.
-    #[serde(rename = "last_together")]
     last_contact_at: Option<Timestamp>,
     /// The latest time until which the address gate has been opened.
-    #[serde(rename = "served_until")]
     gate_open_until: Timestamp,
     /// The latest time until which the address gate has been opened while no peer was alive.
-    #[serde(default)]
-    #[serde(rename = "served_unheard_until")]
     served_without_peers_until: Timestamp,
     /// The last time at which any local resource was not confirmed stopped.
-    #[serde(rename = "held_until")]
     last_held_resources_at: Timestamp,
     /// The time for which nothing had run on this node when this daemon started, if the previous daemon stopped
     /// everything. `None` once this daemon is confirmed.
-    #[serde(default)]
-    #[serde(rename = "idle_before")]
     idle_time_before_start: Option<Duration>,
     /// True if any local resource was not confirmed stopped at the last evaluation.
-    #[serde(rename = "holding")]
     holds_resources: bool,
     /// The last time that a voter confirmed that this node had applied every decided log entry.
-    #[serde(rename = "current_at")]
     state_confirmed_at: Timestamp,
     /// The resources that the executor reports as running, recorded for the next daemon.
-    #[serde(default)]
-    #[serde(rename = "started")]
     started_resources: StartedResourceList,
     /// The failures that need an operator, recorded for the next daemon.
-    #[serde(default)]
     failures: BTreeMap<ResourceId, UnclearedFailure>,
     /// The boot note that was last written for the next daemon.
-    #[serde(default)]
-    #[serde(rename = "noted")]
     last_boot_note: Option<BootNote>,
     #[serde(skip)]
     boot_note_renderer: boot_note::BootNoteRenderer,
@@ -143,15 +116,11 @@ pub(crate) struct Lease {
     #[serde(skip)]
     gate_list_source: Option<(IndexedModel, Table<ResourceId, ResourceSpec>)>,
     /// The virtual MACs that were last passed to the address gate.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[serde(rename = "guarded_virtual_macs")]
     gated_virtual_macs: Vec<ResourceSpec>,
     watchdog: Watchdog,
     self_reset: SelfReset,
     fence_slot: FenceSlot,
-    #[serde(rename = "disk_claim")]
     disk_lock: DiskLock,
-    #[serde(rename = "gate_trouble")]
     gate_error: Option<String>,
 }
 

@@ -32,7 +32,6 @@ pub(super) struct Suspension {
     pub since: Timestamp,
     /// The number of this node's last message before the suspension. A heartbeat ends the suspension only if it
     /// acknowledges a higher number, which proves that it was sent after the pause.
-    #[serde(rename = "number")]
     last_message_number: MessageNumber,
 }
 

@@ -28,16 +28,12 @@ pub(crate) struct ResetCountdown {
 /// The state of `self_fence` on this node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SelfReset {
-    #[serde(rename = "left")]
     countdown: ResetCountdown,
     /// The driver's report on whether it can reset this node, or `None` if it has not reported yet.
-    #[serde(rename = "able")]
     capability: Option<Result<(), String>>,
     /// The time at which this daemon started.
-    #[serde(rename = "begun_at")]
     started_at: Timestamp,
     /// True once the reset command has been issued.
-    #[serde(rename = "ordered")]
     reset_issued: bool,
 }
 

@@ -26,27 +26,18 @@ pub(crate) struct Watchdog {
     /// regardless of the configuration, because it would fire unless it is pinged.
     pub device: Option<WatchdogDevice>,
     /// True if a ping has been issued in this boot, which arms the device.
-    #[serde(rename = "ordered")]
     ping_issued: bool,
     /// The ticket of the durable write that must complete before the boot note is written and the first ping is issued.
     /// The order matters, because the next daemon pings only a device that the boot note names.
-    #[serde(default)]
-    #[serde(rename = "noted_by")]
     boot_note_ticket: u64,
     /// The device's properties, as its driver reported them.
-    #[serde(rename = "armed")]
     armed_properties: Option<Armed>,
-    #[serde(rename = "trouble")]
     error: Option<String>,
-    #[serde(rename = "next_at")]
     next_ping_at: Timestamp,
     /// The time at which the pings stopped.
-    #[serde(rename = "left_since")]
     unpinged_since: Option<Timestamp>,
     /// The resources that this node was running when it abandoned its epoch, and has not stopped since. Other nodes may
     /// be running them, even if this daemon or the next one of this boot regains a lease.
-    #[serde(default)]
-    #[serde(rename = "lost")]
     lost_resources: BTreeSet<ResourceId>,
 }
 

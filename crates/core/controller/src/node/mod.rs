@@ -60,15 +60,11 @@ pub(crate) struct Node {
     pub requests: Requests,
     /// The changes to the node list that are in progress.
     pub node_changes: NodeListChanges,
-    #[serde(default)]
     pub installer: VersionInstaller,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verifier: Option<ChangeVerifier>,
-    #[serde(default)]
     pub merger: MergeState,
     pub fx: Effects,
     /// The next deadline, as computed after the last input.
-    #[serde(rename = "due")]
     pub next_deadline: (Timestamp, TimerKind),
     /// The idle state, in which a keepalive tick skips the full evaluation.
     #[serde(skip)]

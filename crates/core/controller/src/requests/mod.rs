@@ -32,7 +32,6 @@ pub(crate) struct PendingCommand {
     pub since: Timestamp,
     pub request: RequestId,
     entry: Entry,
-    #[serde(rename = "repeat_at")]
     retry_at: Timestamp,
     pub groups: Vec<GroupId>,
     pub goal: CommandGoal,
@@ -56,7 +55,6 @@ pub(crate) enum CommandGoal {
     /// The groups are running on any node but this one.
     AwayFrom(NodeName),
     /// Each group is running on its preferred node.
-    #[serde(rename = "Home")]
     Preferred,
     /// The entry that clears failures is applied.
     Applied,
@@ -65,16 +63,13 @@ pub(crate) enum CommandGoal {
     /// The node is no longer quarantined.
     Released(NodeName),
     /// The entry is applied. The string is the text of the reply.
-    #[serde(rename = "Said")]
     Message(String),
     /// A change of the overrides has taken effect. `checked` is the last entry at which it had not, and `began` the first.
     Overridden {
         change: Override,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         began: Option<Index>,
         checked: Option<Index>,
         /// The reason for which the DC has undone a drain.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         undo_reason: Option<String>,
     },
 }
@@ -82,7 +77,6 @@ pub(crate) enum CommandGoal {
 /// The pending commands, and the clients that follow the status or the timeline.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Requests {
-    #[serde(rename = "number")]
     last_request_number: u64,
     pending: Vec<PendingCommand>,
     watchers: Vec<u64>,
@@ -90,15 +84,11 @@ pub(crate) struct Requests {
     watch_due: bool,
     followers: Vec<TimelineFollower>,
     /// The newest event for which a status update has been scheduled.
-    #[serde(rename = "seen")]
     last_seen_event: u64,
     /// The index of the newest change to the cluster state that this incarnation has applied.
-    #[serde(rename = "changed")]
     last_change_index: Option<Index>,
     last_change_at: Option<Timestamp>,
     /// The takeover commands that this node has recently received while it was a witness.
-    #[serde(default)]
-    #[serde(rename = "early")]
     deferred: Vec<DeferredTakeover>,
 }
 
@@ -112,7 +102,6 @@ pub(crate) struct DeferredTakeover {
     pub which: GroupSelector,
     pub wait: bool,
     pub by: String,
-    #[serde(rename = "until")]
     pub deadline: Timestamp,
 }
 
@@ -122,7 +111,6 @@ struct TimelineFollower {
     token: u64,
     subject: Option<String>,
     /// The newest event at the time of the client's last update.
-    #[serde(rename = "told")]
     last_event: u64,
 }
 

@@ -104,7 +104,6 @@ pub enum AddressReport {
         /// The number of connections whose clients answered, and were therefore reset.
         count: usize,
         /// The number of connections whose clients did not answer.
-        #[serde(default)]
         unanswered: usize,
     },
     /// The state of a provider has changed.

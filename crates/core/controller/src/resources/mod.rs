@@ -37,16 +37,12 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Resources {
     executor: Executor,
-    #[serde(rename = "told_rights")]
     executor_permissions: Option<Permissions>,
     /// The last probe result that the executor was given for each virtual IP: whether the address is unused, and which
     /// host replied.
-    #[serde(rename = "told_wire")]
     probe_results: BTreeMap<ResourceId, (bool, Option<String>)>,
-    #[serde(rename = "needs_wire")]
     addresses_to_probe: BTreeSet<ResourceId>,
     /// The reason why each resource is waiting.
-    #[serde(rename = "waiting")]
     wait_reasons: BTreeMap<ResourceId, String>,
     /// True once this incarnation has probed all its resources.
     probes_done: bool,
@@ -54,62 +50,42 @@ pub(crate) struct Resources {
     /// The DC that reports were last sent to.
     last_dc: Option<NodeName>,
     /// The epoch for which this incarnation has reported that it keeps resources only under a lease.
-    #[serde(rename = "leased_said")]
     lease_reported_for: Option<EpochName>,
     /// The epoch, membership generation and timeout in milliseconds for which this incarnation has reported its
     /// watchdog.
-    #[serde(default)]
-    #[serde(rename = "watched_said")]
     watchdog_report: Option<(EpochName, MembershipGeneration, Option<u32>)>,
     /// The cluster state that the executor uses while this node has no epoch. It has no assignments.
-    #[serde(rename = "shadow")]
     shadow_state: Option<ClusterState>,
     /// True once all resources of the shadow state have been probed.
     shadow_probed: bool,
-    #[serde(rename = "guarded")]
     gated_addresses: Vec<ResourceSpec>,
-    #[serde(rename = "guard_dirty")]
     gate_dirty: bool,
     /// The attribute changes that the cluster state does not reflect yet.
-    #[serde(default)]
     attributes: PendingAttributes,
     /// The notifications between clone instances that are in progress.
-    #[serde(default)]
     notices: CloneNotices,
     /// The time since which this node has had no quorum. Only kept for a cluster with resources.crm.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     without_quorum_since: Option<Timestamp>,
     /// The last time at which this node had no quorum.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     without_quorum_at: Option<Timestamp>,
     /// The time since which the cluster has been unable to decide, for lack of a quorum or a disk.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     undecided_since: Option<Timestamp>,
     /// The time at which the last long outage of that kind ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     recovered_at: Option<Timestamp>,
-    #[serde(default, skip_serializing_if = "node_checks::NodeChecks::is_empty")]
     node_checks: node_checks::NodeChecks,
     /// The state that was last reported to the hooks of each group.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     hook_states: BTreeMap<GroupId, hooks::HookState>,
     /// The members of each group whose hooks were removed from the configuration. Those hooks get their last call once
     /// the members have stopped.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     watched_members: BTreeSet<BTreeSet<ResourceId>>,
     /// The node attributes that follow from the driver's reports on addresses.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     address_attributes: BTreeMap<String, Option<String>>,
     /// The virtual IPs whose provider has not assigned them in time to their owner, which is another node.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     overdue_addresses: BTreeSet<ResourceId>,
     /// The time since which a persistent cause has blocked the start of each resource.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     blocked_since: BTreeMap<ResourceId, Timestamp>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     readiness: Option<readiness::LocalReadiness>,
     /// The latest response of each check whose start is waiting for its service.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     check_responses: BTreeMap<ResourceId, String>,
 }
 

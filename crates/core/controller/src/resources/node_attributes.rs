@@ -31,14 +31,10 @@ pub(crate) struct PendingAttributes {
     waiting: Vec<PendingChange>,
     private: BTreeMap<NodeName, BTreeMap<String, String>>,
     /// The number of the newest attribute entry that this incarnation has submitted.
-    #[serde(rename = "number")]
     last_entry_number: u64,
-    #[serde(rename = "said")]
     submitted: Vec<AttributeChange>,
-    #[serde(rename = "said_at")]
     submitted_at: Timestamp,
     /// The DC that this node knew at that time. Another one has not received the changes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     submitted_to: Option<NodeName>,
 }
 
@@ -48,11 +44,8 @@ struct PendingChange {
     /// The time until which the change is delayed to be batched with later ones.
     due_at: Timestamp,
     /// The time since which the cluster state has had this value.
-    #[serde(rename = "shown_since")]
     committed_since: Option<Timestamp>,
     /// The number of the first entry that included this change.
-    #[serde(default)]
-    #[serde(rename = "said_in")]
     first_submitted_in: Option<u64>,
 }
 

@@ -28,10 +28,8 @@ pub(crate) struct NodeChecks {
     running: BTreeMap<String, CheckSchedule>,
     results: BTreeMap<String, Result<(), String>>,
     /// When each check that has no result yet began to run.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pending: BTreeMap<String, Timestamp>,
     /// The pending checks that count as failed in the cluster state.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     overdue: BTreeSet<String>,
     /// The time at which this node last joined or recovered from a failed check, and its membership generation then.
     ready_since: Option<(Timestamp, MembershipGeneration)>,

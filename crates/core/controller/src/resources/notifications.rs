@@ -48,17 +48,12 @@ const MAX_REMEMBERED_ACKS: usize = 256;
 struct OutgoingNotice {
     notice: CloneNotice,
     /// The operation that the executor holds back until all instances are notified.
-    #[serde(rename = "waits")]
     blocked_operation: Option<(ResourceId, OpAction)>,
     /// The nodes that have not acknowledged yet, or `None` while the notification has not been sent.
-    #[serde(rename = "missing")]
     unacknowledged: Option<BTreeMap<NodeName, Incarnation>>,
-    #[serde(rename = "said_at")]
     sent_at: Timestamp,
     since: Timestamp,
     /// The highest log position in the acknowledgements, and the time of the last one.
-    #[serde(default)]
-    #[serde(rename = "answers")]
     ack_progress: (Option<LogPosition>, Timestamp),
 }
 
@@ -68,7 +63,6 @@ struct HeldNotice {
     from: NodeName,
     notice: CloneNotice,
     /// True if the agent has been notified and the acknowledgement is waiting. Otherwise the delivery is waiting.
-    #[serde(rename = "is_told")]
     is_delivered: bool,
     since: Timestamp,
 }
@@ -76,16 +70,11 @@ struct HeldNotice {
 /// The outgoing and incoming notifications that are in progress.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct CloneNotices {
-    #[serde(rename = "number")]
     last_number: u64,
-    #[serde(rename = "asked")]
     outgoing: Vec<OutgoingNotice>,
     /// The notify operations that are running on this node, each with the sender that is waiting for it.
-    #[serde(rename = "here")]
     running: Vec<(OpId, NodeName, CloneNotice)>,
-    #[serde(default)]
     held: Vec<HeldNotice>,
-    #[serde(rename = "answered")]
     acknowledged: VecDeque<(NodeName, Incarnation, u64)>,
     /// The node that was demoted last in each clone, until another is promoted. Agents treat the two operations as one
     /// switchover.

@@ -23,7 +23,6 @@ pub(crate) struct LocalReadiness {
     /// The reason for each group whose test is failing.
     failed_tests: BTreeMap<GroupId, String>,
     /// True if the tests have not finished since this node joined.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_untested: bool,
     /// The failed starts that the cluster state still counts, each with the membership generation of this node then.
     failed_starts: BTreeMap<ResourceId, MembershipGeneration>,

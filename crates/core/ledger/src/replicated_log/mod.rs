@@ -36,7 +36,6 @@ pub struct LogParams {
     /// The digest of the node list.
     pub digest: u64,
     /// The interval after which the first epoch is proposed again.
-    #[serde(rename = "retry")]
     pub retry_interval: Duration,
     /// The seed for the nonces in epoch names.
     pub seed: u64,
@@ -109,35 +108,23 @@ pub struct ReplicatedLog {
     pub(crate) paxos: Option<Paxos>,
     #[serde(skip)]
     pub(crate) journal: Journal,
-    #[serde(rename = "record")]
     pub(crate) cluster_state: Option<ClusterState>,
-    #[serde(rename = "applied")]
     pub(crate) applied_count: usize,
-    #[serde(rename = "rewrite")]
     pub(crate) needs_rewrite: bool,
-    #[serde(rename = "lines_behind")]
     journal_line_count: usize,
     #[serde(skip)]
     pub(crate) outputs: Vec<LogOutput>,
     pub(crate) founding: Founding,
-    #[serde(rename = "nonces")]
     nonce_state: u64,
     /// The node that is being invited to vote, and the voter that it replaces, if any.
-    #[serde(rename = "inviting")]
     pub(crate) pending_invitation: Option<(NodeName, Option<NodeName>)>,
     /// The number of timer ticks for which proposed entries have been pending without any decision.
-    #[serde(rename = "waited")]
     stalled_ticks: usize,
-    #[serde(rename = "marks")]
     pub(crate) write_counters: WriteCounters,
     /// The longest deadtimes of the nodes, if they have changed and will be stored with the next disk write.
-    #[serde(default)]
     pub(crate) deferred_deadtimes: Option<crate::Deadtimes>,
-    #[serde(default)]
     pub(crate) retained: RetainedChanges,
     /// True if the retained operator changes have been modified and will be stored with the next disk write.
-    #[serde(default)]
-    #[serde(rename = "is_retained_unstored")]
     pub(crate) is_retained_dirty: bool,
     /// True if a disk write has failed. The replica then stops, because it can no longer keep its Paxos promises
     /// (R-LEDGER-3).

@@ -49,25 +49,18 @@ pub struct Membership {
     /// (R-MEM-5).
     listening_since: Timestamp,
     started_at: Timestamp,
-    #[serde(rename = "number")]
     last_message_number: MessageNumber,
-    #[serde(rename = "sequence")]
     last_sequence: u64,
     /// The creation times of the most recent local heartbeats, oldest first.
-    #[serde(rename = "sent")]
     send_times: VecDeque<(MessageNumber, Timestamp)>,
     /// Tracks another host that uses this node's name.
-    #[serde(rename = "own_clone")]
     local_duplicate: PeerView,
-    #[serde(rename = "stall")]
     longest_stall: Duration,
     stalled_at: Option<Timestamp>,
     /// After a local stall, no peer is declared dead before this time, so that the packets that arrived meanwhile can
     /// be read first.
     dead_not_before: Timestamp,
     /// The time since which a witness or tiebreaker has been responding, which shows that the network works.
-    #[serde(default)]
-    #[serde(rename = "answered_since")]
     network_up_since: Option<Timestamp>,
 }
 

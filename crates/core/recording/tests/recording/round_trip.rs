@@ -185,7 +185,9 @@ fn keys_are_never_recorded() {
         let checkpoint = checkpoint(&pair.nodes[node].controller).expect("an idle controller");
         for bytes in [pair.recording(node), checkpoint] {
             assert!(!bytes.windows(AUTH_KEY.len()).any(|window| window == AUTH_KEY.as_bytes()));
-            assert!(!bytes.windows(4).any(|window| window == b"keys"), "the field for keys must be absent too");
+            // The name of the field in CBOR and in JSON.
+            let has_field = bytes.windows(5).any(|window| window == b"\x64keys" || window == b"\"keys");
+            assert!(!has_field, "the field for keys must be absent too");
         }
     }
 }

@@ -54,14 +54,12 @@ const DUPLICATE_WINDOW: Duration = Duration::from_millis(10);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Fragment {
     bytes: Vec<u8>,
-    #[serde(rename = "last")]
     ends_message: bool,
     /// The time at which the fragment was sent. On a serial line, this is the time at which its transmission will be
     /// complete.
     sent_at: Timestamp,
     /// True if the fragment has been retransmitted. It then gives no round-trip sample, because the acknowledgement may
     /// refer to the first copy.
-    #[serde(rename = "repeated")]
     retransmitted: bool,
 }
 
@@ -74,53 +72,37 @@ pub struct Channel {
     peer_incarnation: Incarnation,
     session: u64,
     /// The newest session that the peer has reported.
-    #[serde(rename = "heard_session")]
     peer_session: Option<u64>,
     /// True if the peer can decrypt segments. Data is sent only after a segment of the peer has shown whether it can.
-    #[serde(default)]
     peer_decrypts: bool,
     /// True if both sides have confirmed the pair of `session` and `peer_session`.
     open: bool,
 
     /// The unsent fragments, each with a flag that marks the end of a message.
-    #[serde(rename = "waiting")]
     send_queue: VecDeque<(Vec<u8>, bool)>,
-    #[serde(rename = "under_way")]
     in_flight: VecDeque<Fragment>,
-    #[serde(rename = "queued")]
     queued_bytes: usize,
     /// The number of the first fragment in `in_flight`.
-    #[serde(rename = "oldest")]
     oldest_unacked: u64,
 
     /// The highest fragment number up to which all fragments have been received.
-    #[serde(rename = "arrived")]
     received_up_to: u64,
-    #[serde(rename = "early")]
     out_of_order: BTreeMap<u64, (Vec<u8>, bool)>,
-    #[serde(rename = "partial")]
     partial_message: Vec<u8>,
 
     ack_due: Option<Timestamp>,
     /// The time of the last segment that acknowledged all received fragments.
     acknowledged_at: Option<Timestamp>,
     /// The start of the current [`ACK_BURST_WINDOW`], and the number of acknowledgements sent in it.
-    #[serde(default)]
-    #[serde(rename = "crowd")]
     ack_burst: (Timestamp, u32),
-    #[serde(rename = "ask_due")]
     handshake_due: Timestamp,
-    #[serde(rename = "mean")]
     smoothed_rtt: Option<Duration>,
-    #[serde(rename = "deviation")]
     rtt_deviation: Duration,
     backoff: u32,
 
     /// The transmission time for 1000 bytes, while a serial line is the only path to the peer.
-    #[serde(rename = "pace")]
     serial_time_per_kb: Option<Duration>,
     /// The time at which the serial line will have transmitted everything sent so far.
-    #[serde(rename = "carried_at")]
     serial_idle_at: Timestamp,
 }
 

@@ -24,29 +24,21 @@ pub struct Fencing {
     pub timeout: Duration,
     /// The time after the beginning of its turn in which a node of a pair may repeat a failed attempt. It is zero with `timeout
     /// fence` or `max_outage`, which bound the turn.
-    #[serde(default, skip_serializing_if = "Duration::is_zero")]
     pub retry_window: Duration,
     /// True if the node with more resources must have the first turn in every split (`priority-fencing-delay`).
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub prefers_owner: bool,
     /// The limit for a fence program if the files set no timeout (60 s). It is `None` if they set or imply one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent_timeout: Option<Duration>,
     /// The timeouts that the programs' metadata recommend, by device name. They raise the limit only together
     /// with `agent_timeout`. Parsing leaves this empty, because a restarted daemon has no time to wait for the programs.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[serde(rename = "advised")]
     pub recommended_timeouts: BTreeMap<String, ActionTimeouts>,
     /// The fencing levels of each node in order of preference (`fencing_topology`). A level lists the indices of
     /// devices that must all succeed. For a node that is not listed, each device is a level of its own.
-    #[serde(default)]
     pub topology: BTreeMap<NodeName, Vec<Vec<usize>>>,
     /// True if a node of a pair that boots alone may fence a peer that its devices report as powered off (`wait_for_all
     /// no`, R-PAIR-6).
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub starts_alone: bool,
     /// True if ha.cf of a pair has devices only for fencing the peer. The peer's ha.cf may have their counterparts.
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub covers_only_peer: bool,
 }
 
@@ -166,14 +158,12 @@ pub struct FenceDevice {
     /// The only node that can use the device. `None` means that every node can.
     pub user: Option<NodeName>,
     /// The nodes that cannot use the device.
-    #[serde(default)]
     pub barred: BTreeSet<NodeName>,
     /// The nodes that the device can fence, each with its port or name on the device.
     pub targets: BTreeMap<NodeName, String>,
     /// True if a fenced node is left powered off instead of being rebooted.
     pub stays_off: bool,
     /// The overrides for how the program is called.
-    #[serde(default, skip_serializing_if = "FenceSettings::is_default")]
     pub settings: FenceSettings,
     /// The parameters that are passed to the program. They are never serialised, because they include passwords.
     #[serde(skip)]
@@ -224,17 +214,14 @@ impl core::fmt::Debug for FenceDevice {
 pub struct FenceSettings {
     /// The parameter that names the target (`pcmk_host_argument`). The value `none` passes no name, and `None` uses the
     /// program's default.
-    #[serde(rename = "argument")]
     pub host_argument: Option<String>,
     /// The name under which an action is passed to the program, if it differs (`pcmk_monitor_action`).
-    #[serde(rename = "words")]
     pub action_names: BTreeMap<String, String>,
     /// The timeout of each action (`pcmk_off_timeout`). The default is `timeout fence`.
     pub timeouts: ActionTimeouts,
     /// The number of attempts for each action within its timeout (`pcmk_reboot_retries`). The default is one.
     pub tries: BTreeMap<String, u32>,
     /// The targets that no host list names. The device must confirm that it controls one before it fences it.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unlisted: BTreeSet<NodeName>,
 }
 

@@ -128,7 +128,6 @@ pub struct ClusterConfig {
     /// All nodes in file order, including the local one.
     pub nodes: Vec<NodeName>,
     /// The heartbeat paths in file order. The index is the [`hearth_types::LinkId`].
-    #[serde(rename = "media")]
     pub heartbeat_paths: Vec<HeartbeatPath>,
     /// The ping nodes and ping groups in file order.
     pub ping_targets: Vec<PingTarget>,
@@ -138,11 +137,9 @@ pub struct ClusterConfig {
     pub permits: Permits,
     /// The value of `unfenced_takeover`, if ha.cf has that line. Only `Some(true)` lets a group that holds data fail over
     /// without proof (R-TAKE-20), and only `Some(false)` makes waiting for an operator a deliberate choice.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfenced_takeover: Option<bool>,
     /// The path of the disk whose lock allows one node of a pair to continue without its peer (`tiebreaker disk`). If
     /// it is set, no weaker permit is used.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tiebreaker_disk: Option<String>,
     /// True if native addresses answer only through the address gate (R-LEASE-8). The default is true.
     pub gate: bool,
@@ -151,11 +148,9 @@ pub struct ClusterConfig {
     /// The real-time priority of the heartbeat thread.
     pub rtprio: u8,
     /// The watchdog that resets this node if it cannot stop its resources after losing its lease (R-LEASE-6).
-    #[serde(default)]
     pub watchdog: Option<WatchdogDevice>,
     /// The fallback for nodes without a watchdog: the kernel resets this node when a stop fails (`self_fence`). Other
     /// nodes do not rely on it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub self_fence: Option<SelfFence>,
     /// The number of bytes of this node's inputs that are recorded (`record`). `None` disables recording. The default
     /// is 8 MiB.
@@ -168,17 +163,14 @@ pub struct ClusterConfig {
     /// still be downgraded. A recording without this field comes from a daemon that supported only the oldest version.
     pub wire_version: u8,
     /// The fence devices (`stonith`, `stonith_host`).
-    #[serde(default)]
     pub fencing: Fencing,
     /// The variables from `env NAME=VALUE`, which scripts receive as HA_NAME. The values may be secrets, so only the
     /// names are serialised.
     #[serde(serialize_with = "serialize_names_only")]
     pub env: BTreeMap<String, String>,
     /// The scripts that notify operators (`alert`). Each node has its own settings.
-    #[serde(default)]
     pub alerts: Alerts,
     /// True if a key could be guessed from a packet, and the network is not trusted.
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_short_key: bool,
 }
 
@@ -289,8 +281,6 @@ pub struct Timing {
     pub initdead: Duration,
     /// True if ha.cf sets `initdead`. Only the default may end early, when a tiebreaker, witness or fence device
     /// answers.
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    #[serde(rename = "initdead_is_written")]
     pub is_initdead_explicit: bool,
     /// The silence after which a ping node is declared dead.
     pub deadping: Duration,
@@ -298,7 +288,6 @@ pub struct Timing {
     pub carrier_grace: Duration,
     /// The time after which a failed start or monitor expires if no further failure occurs (`failure_timeout`). If
     /// `None`, it counts until it is cleared.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure_timeout: Option<Duration>,
 }
 
@@ -419,7 +408,6 @@ pub struct Permits {
     /// only if no tiebreaker is configured (R-PAIR-1).
     pub unfenced: bool,
     /// True with `quorum no` and three or more nodes (R-PAIR-7).
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub without_majority: bool,
 }
 

@@ -1,5 +1,4 @@
-//! The form in which recordings and checkpoints store a [`Config`]. Released versions use this format, which has a
-//! field for each part of the model.
+//! The form in which recordings and checkpoints store a [`Config`]. It omits the keys, and the commands that may contain passwords.
 
 use super::{ClusterConfig, Config, Hook, Keys};
 use crate::Addressing;
@@ -20,27 +19,17 @@ const MAX_READINESS_TESTS: usize = 1024;
 pub(super) struct RecordedConfig {
     cluster: ClusterConfig,
     resources: ResourceModel,
-    #[serde(default, skip_serializing_if = "Rules::is_empty")]
     rules: Rules,
-    #[serde(default, skip_serializing_if = "Graph::is_default")]
     graph: Graph,
-    #[serde(default, skip_serializing_if = "GraphSource::is_empty")]
     source: GraphSource,
-    #[serde(default, skip_serializing_if = "FailurePolicy::is_empty")]
     failing: FailurePolicy,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     mounts: BTreeMap<String, MountPolicy>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     names: BTreeMap<GroupId, String>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     hooks: BTreeMap<GroupId, Vec<Hook>>,
-    #[serde(default, skip_serializing_if = "Addressing::is_default")]
     addressing: Addressing,
     /// The number of `ready::` tests of each group. The tests themselves may contain passwords.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     readiness_test_counts: BTreeMap<GroupId, usize>,
     /// The name and the program of each `script` line, without its arguments.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     scripts: Vec<(String, String)>,
 }
 

@@ -22,22 +22,16 @@ pub(crate) fn describe_probe_reply(hardware: Option<&str>, is_echo: bool) -> Str
 /// The state of the probes for virtual IPs and for the peers' own addresses.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct AddressProbes {
-    #[serde(rename = "asked_at")]
     probed_at: Timestamp,
     /// The virtual IPs that were recently started on the evidence of silence, with their start times.
-    #[serde(rename = "taken")]
     started_addresses: BTreeMap<ResourceId, Timestamp>,
     /// The hardware addresses that reply for each peer's own addresses.
-    #[serde(rename = "hardware")]
     hardware_addresses: BTreeMap<NodeName, BTreeSet<String>>,
     /// The time of the last reply from each peer's own addresses.
-    #[serde(rename = "answered")]
     last_reply_at: BTreeMap<NodeName, Timestamp>,
     /// A description of the probe replies from each peer's own addresses, for the operator.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     host_evidence: BTreeMap<NodeName, String>,
     /// The description of the replies for a virtual IP that count as a sign of life of the peer.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) serving_evidence: Option<String>,
 }
 

@@ -39,10 +39,6 @@ pub(crate) struct AwaitedInterfaces {
 }
 
 impl AwaitedInterfaces {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.states.is_empty() && self.created.is_empty()
-    }
-
     pub(crate) fn is_expected(&self, address: &ResourceId) -> bool {
         matches!(self.states.get(address), Some(InterfaceState::Expected { .. }))
     }

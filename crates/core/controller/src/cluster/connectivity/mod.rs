@@ -43,7 +43,6 @@ struct CarrierHistory {
     /// The times within [`CARRIER_FLAP_WINDOW`] at which the carrier returned after a loss, oldest first.
     flaps: Vec<Timestamp>,
     /// True if the carrier had settled before it was last lost.
-    #[serde(rename = "was_back")]
     was_settled: bool,
 }
 
@@ -52,9 +51,7 @@ struct CarrierHistory {
 struct PingTarget {
     name: String,
     /// The send time of the newest echo request that was answered.
-    #[serde(rename = "answered")]
     answered_sent_at: Option<Timestamp>,
-    #[serde(default)]
     addresses: Vec<IpAddr>,
 }
 
@@ -62,57 +59,36 @@ struct PingTarget {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Connectivity {
     ports: BTreeMap<String, CarrierHistory>,
-    #[serde(rename = "homes")]
     address_interfaces: AddressInterfaces,
     /// The virtual IPs that this node held when their carrier returned, and has held ever since.
-    #[serde(rename = "stayed")]
     kept_addresses: BTreeSet<ResourceId>,
     /// The virtual IPs whose carrier has not settled yet, but which no other node could serve.
-    #[serde(default)]
-    #[serde(rename = "spared")]
     last_resort_addresses: BTreeSet<ResourceId>,
     targets: Vec<PingTarget>,
     /// The addresses of ping nodes that have turned out to belong to cluster nodes.
-    #[serde(default)]
-    #[serde(rename = "members")]
     member_addresses: BTreeMap<IpAddr, NodeName>,
     /// Each ping target whose address belongs to a cluster node, with that node's name. Replies from such an address
     /// are ignored.
-    #[serde(default)]
-    #[serde(rename = "own_pings")]
     member_targets: BTreeSet<(String, NodeName)>,
-    #[serde(default)]
     nodes: Vec<NodeName>,
     /// The configured virtual IPs. They are useless as ping nodes, because all nodes except the owner reach them.
-    #[serde(default)]
-    #[serde(rename = "moving")]
     virtual_ips: BTreeSet<IpAddr>,
     /// The time since which more than half of the ping nodes have replied, without a gap as long as a lease.
     majority_since: Option<Timestamp>,
     /// The interfaces that carry heartbeats.
-    #[serde(rename = "media")]
     path_interfaces: BTreeSet<String>,
     /// True if no heartbeat path is open, regardless of the carriers.
-    #[serde(default)]
-    #[serde(rename = "deaf")]
     has_no_open_path: bool,
     /// The state of the address probes.
-    #[serde(default)]
-    #[serde(rename = "wire")]
     pub probes: AddressProbes,
     /// The configured scripts, and which of them are missing on this node.
-    #[serde(default)]
     pub scripts: InstalledScripts,
     /// Interfaces that groups may create.
-    #[serde(default, skip_serializing_if = "AwaitedInterfaces::is_empty")]
     pub awaited: AwaitedInterfaces,
     /// Virtual IPs that nodes have although Hearth did not add them.
-    #[serde(default, skip_serializing_if = "ForeignAddressReports::is_empty")]
     pub foreign: ForeignAddressReports,
     /// When each peer last began to report resources that it cannot serve, for example because it has lost a carrier.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     peer_faults: BTreeMap<NodeName, Timestamp>,
-    #[serde(default)]
     pub third_machines: ThirdMachines,
 }
 

@@ -9,15 +9,11 @@ use std::collections::BTreeSet;
 /// The scripts in this node's configuration.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct InstalledScripts {
-    #[serde(rename = "named")]
     configured_scripts: BTreeSet<ResourceId>,
-    #[serde(rename = "lacking")]
     missing_scripts: BTreeSet<ResourceId>,
     /// The digest of the resources that ignores where their scripts are installed.
-    #[serde(rename = "anywhere")]
     pub portable_digest: u64,
     /// True if this node reports the portable digest instead of the ordinary one (R-JOIN-4).
-    #[serde(rename = "says_anywhere")]
     pub uses_portable_digest: bool,
 }
 
