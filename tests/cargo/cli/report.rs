@@ -94,10 +94,15 @@ fn secrets_of_all_files_are_masked_in_logs_and_status() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().display();
     let write = |name: &str, bytes: &[u8]| std::fs::write(dir.path().join(name), bytes).expect("a file");
-    let ha_cf =
-        format!("node a b # hush-0\rLogfile {path}/log # ours\rstonith fence_x {path}/pdu\renv DB=hush-env-1\r");
+    let ha_cf = format!(
+        "\u{feff}node a b # hush-0\rLogfile {path}/log # ours\rstonith fence_x {path}/pdu\renv DB=hush-env-1\r"
+    );
     write("ha.cf", &ha_cf.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
-    write("pdu", b"ip = 192.0.2.9\npasswd = \"hush 2\"\n");
+    // hearthd refuses UTF-16 without a byte order mark, but the password is still a secret.
+    write(
+        "pdu",
+        &"ip = 192.0.2.9\npasswd = \"hush 2\"\n".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>(),
+    );
     write("ldirectord.cf", b"virtual=192.0.2.1:21\n\tpasswd=\"hush-3\"\n");
     write("authkeys", b"<<<<<<< ours\n1 sha1 hush-4\n=======\n1 sha1 hush-5\n>>>>>>> theirs\n");
     write("resources.crm", b"primitive db Db params url=pg://app:hush%2F6@db/\n");

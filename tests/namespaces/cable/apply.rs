@@ -88,6 +88,30 @@ fn a_change_reaches_every_node_and_can_be_rolled_back() {
     assert_undisturbed(&testbed, since);
 }
 
+/// Harm: a change or its rollback turns old comments into U+FFFD, or the files count as edited afterwards.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn comments_in_other_encodings_survive_a_change_and_its_rollback() {
+    let testbed = Testbed::start_with_address("");
+    let path = |node: &str| testbed.cluster.lab.host_dir(node).join("ha.d/haresources");
+    let read = |node| std::fs::read(path(node)).unwrap();
+    let commented = [b"# B\xfcro\n# \xd6\xd0\x95\x5c\n", ADDRESS_LINE.as_bytes()].concat();
+    let changed = [&commented, SECOND_GROUP.as_bytes()].concat();
+    for node in ["a", "b"] {
+        std::fs::write(path(node), &commented).unwrap();
+    }
+    run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+
+    std::fs::write(path("a"), &changed).unwrap();
+    run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    await_groups(&testbed, "b", 2);
+    assert_eq!(read("b"), changed);
+    run_hearth(&testbed, "b", &["apply", "--yes"], 1);
+
+    run_hearth(&testbed, "b", &["rollback", "--yes"], 0);
+    assert_eq!(["a", "b"].map(read), [commented.clone(), commented]);
+}
+
 /// Harm: a change that only takes effect after a restart cannot be undone, and surprises the operator at the next boot.
 #[test]
 #[ignore = "needs root: ./run test"]

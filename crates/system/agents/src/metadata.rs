@@ -53,8 +53,6 @@ impl AgentMetadata {
     /// # Errors
     /// Returns a message for the operator if the output contains no valid metadata.
     pub fn parse(text: &str) -> Result<AgentMetadata> {
-        // Removing the NUL bytes makes UTF-16 output readable as ASCII.
-        let text = text.replace('\0', "");
         let begin = text.find(&format!("<{ROOT_ELEMENT}")).context("the agent printed no metadata")?;
         let end = format!("</{ROOT_ELEMENT}>");
         let after = text.rfind(&end).context("the agent's metadata have no closing tag")? + end.len();
@@ -314,7 +312,6 @@ mod tests {
         let wrapped = [
             format!("WARNING: old library\n<?xml version='1.0' encoding='ISO-8859-1'?>\n{SAMPLE_METADATA}\nbye\n"),
             format!("<!DOCTYPE resource-agent SYSTEM \"ra-api-1.dtd\">{SAMPLE_METADATA}"),
-            SAMPLE_METADATA.chars().flat_map(|character| [character, '\0']).collect(),
         ];
         for text in wrapped {
             assert_eq!(AgentMetadata::parse(&text).expect(&text), metadata, "{text}");

@@ -2,7 +2,7 @@
 
 use super::archive::{ReportArchive, ReportContent};
 use hearth_config::{FileKind, redacted_copy};
-use hearth_runtime::files::{MAX_FILE_BYTES, decode_text, device_files, director_files, read_text};
+use hearth_runtime::files::{MAX_FILE_BYTES, decode_lines, device_files, director_files, read_text};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -65,7 +65,6 @@ impl ConfigFacts {
             return None;
         }
 
-        let decode_lossy = |_| String::from_utf8_lossy(&bytes).replace('\0', "").replace('\r', "\n");
-        Some(decode_text(&bytes).unwrap_or_else(decode_lossy))
+        Some(decode_lines(&bytes).replace('\0', ""))
     }
 }

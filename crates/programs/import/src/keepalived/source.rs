@@ -89,7 +89,7 @@ impl ConfReader<'_> {
 
         let file: Rc<str> = path.display().to_string().into();
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        for (index, written) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+        for (index, written) in text.lines().enumerate() {
             let text = words::strip_comment(written);
             match self.continued_variable.take_if(|_| written.is_empty() || !text.is_empty()) {
                 Some(name) => self.extend_variable(name, &text),

@@ -361,6 +361,6 @@ impl TailBuffer {
 
     fn text(&self) -> String {
         let start = self.bytes.len().saturating_sub(self.capacity);
-        String::from_utf8_lossy(&self.bytes[start..]).trim_end().to_string()
+        encoding_rs::UTF_8.decode(&self.bytes[start..]).0.trim_end().to_string()
     }
 }

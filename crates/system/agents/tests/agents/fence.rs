@@ -490,6 +490,15 @@ const TIMEOUT_PARAMETERS: &str = "<parameter name='disable_timeout'/><parameter 
     <parameter name='login_timeout'><content default='5'/></parameter>\
     <parameter name='shell_timeout'><content default='3'/></parameter>";
 
+#[tokio::test]
+async fn metadata_in_utf16_with_a_byte_order_mark_are_read() {
+    let (site, device) = script_device(FenceProtocol::Agent, "cat $SITE/metadata", &[], None);
+    let xml = "\u{feff}<resource-agent><actions><action name='off'/></actions></resource-agent>";
+    let bytes = Vec::from_iter(xml.encode_utf16().flat_map(u16::to_le_bytes));
+    std::fs::write(site.path().join("metadata"), bytes).unwrap();
+    assert!(query_metadata(&device.program, LONG_TIMEOUT).await.unwrap().supports_action("off"));
+}
+
 /// Harm: a device needs 7 s for a login, its agent gives up after 5 s whatever timeout is configured, and nothing fails over.
 #[tokio::test]
 async fn an_agent_may_use_the_whole_timeout_unless_the_operator_limits_it() {

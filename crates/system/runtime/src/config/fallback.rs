@@ -5,6 +5,7 @@
 
 use super::files::{self, LocalEnvironment};
 use super::setup::Directories;
+use crate::admin::versions::comments::read_with_known_comments;
 use crate::admin::versions::edit::{config_files, with_files};
 use crate::heartbeat::signers::removed_keys;
 use crate::persistence::vault;
@@ -13,7 +14,8 @@ use hearth_config::{Environment, Level, Sources};
 
 const FILE_NAME: &str = "last-config";
 
-fn read_saved_files(dirs: &Directories) -> Option<ConfigFiles> {
+/// Returns the texts that the daemon has loaded last. Blocks.
+pub(crate) fn read_saved_files(dirs: &Directories) -> Option<ConfigFiles> {
     serde_json::from_str(&vault::decrypt(&dirs.state, std::fs::read_to_string(dirs.state.join(FILE_NAME)).ok()?)?).ok()
 }
 
@@ -52,7 +54,7 @@ pub(crate) struct FileExaminer(Option<(Sources, Option<UnusableFiles>)>);
 impl FileExaminer {
     /// Returns `None` if the daemon could rejoin the cluster with the files on disk. Blocks.
     pub(crate) fn examine(&mut self, dirs: &Directories, running: &Sources) -> Option<UnusableFiles> {
-        let Ok(on_disk) = files::read_sources(&dirs.config) else { return Some(UnusableFiles::Fatal) };
+        let Ok(on_disk) = read_with_known_comments(dirs) else { return Some(UnusableFiles::Fatal) };
         if !LocalEnvironment::new(&dirs.config).permission_errors().is_empty() {
             return Some(UnusableFiles::Fatal);
         }

@@ -1,5 +1,6 @@
 //! The daemon's directories and errors, and the loading of the configuration at a start or a reload.
 
+use crate::admin::versions::comments::read_with_known_comments;
 use crate::config::files::{self, LocalEnvironment};
 use crate::config::tools;
 use crate::persistence::storage::StorageError;
@@ -79,7 +80,7 @@ pub fn load_config(dirs: &Directories, node: Option<&str>) -> Result<StartConfig
 
 /// Reads the configuration files, after completing an installation that was interrupted.
 pub(crate) fn read_sources(dirs: &Directories, node: Option<&str>) -> Result<Sources, DaemonError> {
-    let read = files::complete_replacement(&dirs.config).and_then(|()| files::read_sources(&dirs.config));
+    let read = files::complete_replacement(&dirs.config).and_then(|()| read_with_known_comments(dirs));
     let mut sources = read.map_err(|error| DaemonError::Diagnostics(format!("error: {error}\n")))?;
     if let Some(node) = node {
         sources.nodeinfo = Some(node.to_owned());

@@ -3,6 +3,7 @@
 
 use super::DeployService;
 use crate::admin::reload::ConfigEdit;
+use crate::admin::versions::comments::with_comments_of;
 use crate::admin::versions::store::VersionStore;
 use crate::admin::versions::variants;
 use anyhow::bail;
@@ -120,9 +121,10 @@ impl DeployService {
 
     /// Returns a version with the ha.cf that this node should have.
     async fn localize(&self, files: ConfigFiles) -> anyhow::Result<ConfigFiles> {
-        let running = self.current_files().await?.ha_cf.unwrap_or_default();
+        let current = self.current_files().await?;
         let installed = self.with_store(VersionStore::installed_files).await?;
-        Ok(variants::localize(files, self.0.local.as_str(), &running, installed.as_ref()))
+        let running = current.ha_cf.as_deref().unwrap_or_default();
+        Ok(with_comments_of(variants::localize(files, self.0.local.as_str(), running, installed.as_ref()), &current))
     }
 
     /// Localizes a version and stores the result, by which this node later recognises the installed files on disk.

@@ -10,6 +10,7 @@ pub use rpc::receive_frames;
 use super::main_request::MainRequest;
 use crate::admin::control::clients::ControlClients;
 use crate::admin::reload::{ConfigEdit, ReloadJob, ReloadOutcome};
+use crate::admin::versions::comments::read_with_known_comments;
 use crate::admin::versions::edit::config_files;
 use crate::admin::versions::store::VersionStore;
 use crate::admin::versions::{referenced, variants};
@@ -21,7 +22,6 @@ use hearth_api::{ConfigFiles, FileOperation, FileResult, KeyStep, Progress, Repl
 use hearth_config::{Config, KeyMethod, Keys, Sources};
 use hearth_types::NodeName;
 use rpc::Rpc;
-use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -243,11 +243,9 @@ impl DeployService {
 
     /// Returns the running files, or those of an installed version that is waiting for a restart.
     async fn current_files(&self) -> anyhow::Result<ConfigFiles> {
-        let running = self.running_sources();
+        let (directories, running) = (self.0.directories.clone(), self.running_sources());
         self.with_store(move |store| {
-            let on_disk = crate::config::files::read_sources(Path::new(&running.directory))
-                .ok()
-                .map(|sources| config_files(&sources));
+            let on_disk = read_with_known_comments(&directories).ok().map(|sources| config_files(&sources));
             let installed = store.installed_files();
             on_disk.filter(|files| Some(files) == installed.as_ref()).unwrap_or_else(|| config_files(&running))
         })

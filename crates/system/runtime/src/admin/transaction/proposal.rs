@@ -1,11 +1,12 @@
 //! Produces the files of each node from what a command has supplied.
 
 use super::cluster::ClusterClient;
+use crate::admin::versions::comments::read_with_known_comments;
 use crate::admin::versions::edit::config_files;
 use crate::admin::versions::referenced::attach_local_copies;
 use crate::admin::versions::store::VersionStore;
 use crate::admin::versions::variants::ClusterFiles;
-use crate::config::files::read_sources;
+use crate::config::files::read_text;
 use hearth_api::{ChangeError, ChangeErrorKind, ConfigFiles};
 use hearth_config::{HaCfChange, NodeListChange, crm_digest, with_devices_of};
 
@@ -37,6 +38,7 @@ impl Proposal {
         comment: Option<String>,
     ) -> Result<Proposal, ChangeError> {
         let (local, current) = (&cluster.history.local, cluster.current_files()?);
+        let edited = current.with_known_comments(edited);
         let mut files = attach_local_copies(cluster.directories(), edited.clone());
 
         // Each new heartbeat path needs a `ucast` line for this node.
@@ -67,7 +69,10 @@ impl Proposal {
             files.crm = Some(with_devices_of(text, files.crm.as_deref().unwrap_or_default()));
             Ok(())
         })?;
-        match crm_digest(proposal.current.running[0].1.crm.as_deref().unwrap_or_default()) == before {
+        // The digest covers trailing comments, and the client does not know the text of an undecodable one.
+        let on_disk = read_text(&cluster.directories().config.join("resources.crm")).unwrap_or_default();
+        let texts = [&proposal.current.running[0].1.crm, &on_disk];
+        match texts.iter().any(|text| crm_digest(text.as_deref().unwrap_or_default()) == before) {
             true => Ok(proposal),
             false => Err(ChangeError::new(ChangeErrorKind::Overtaken, "resources.crm was changed in the meantime")),
         }
@@ -127,7 +132,7 @@ impl Proposal {
 
 /// Returns the files on this node's disk, unless they hold an unfinished change. They may have other comments than `running`.
 fn read_unedited_files(cluster: &ClusterClient<'_>, running: &ConfigFiles) -> Result<ConfigFiles, ChangeError> {
-    let sources = read_sources(&cluster.directories().config)
+    let sources = read_with_known_comments(cluster.directories())
         .map_err(|error| ChangeError::failed(format!("cannot read {error}")))?;
     let (on_disk, local) = (config_files(&sources), &cluster.history.local);
     if on_disk == *running || cluster.parse_as(local, &on_disk) == cluster.parse_as(local, running) {

@@ -1,11 +1,10 @@
 //! Substitutes a configuration version or rotated keys for the file contents that a reload has read. Writes the new
 //! contents to disk once the reload has accepted them.
 
+use super::comments::{keep_comments, with_comments_of};
 use super::referenced;
 use super::store::VersionStore;
-use crate::config::files::{
-    FileReplacement, decode_for_edit, decoded, read_for_edit, replace_together, restrict_if_secret, restricted_mode,
-};
+use crate::config::files::{FileReplacement, read_for_edit, replace_together, restrict_if_secret, restricted_mode};
 use crate::config::setup::Directories;
 use anyhow::bail;
 use hearth_api::{ConfigFiles, KeyStep};
@@ -43,12 +42,6 @@ fn restrict_mode(path: &Path, mode: u32) -> io::Result<()> {
         .map_or(Ok(()), |existing| std::fs::set_permissions(path, Permissions::from_mode(existing & (mode | 0o700))))
 }
 
-/// Returns `text` with the encoding and the line endings of the file at `path`, if those can represent it.
-fn encode_like(path: &Path, text: &str) -> Vec<u8> {
-    let encoded = read_for_edit(path).ok().map(|old| decode_for_edit(&old).1.encode(text));
-    encoded.filter(|bytes| decoded(bytes).is_ok_and(|again| again == text)).unwrap_or_else(|| text.into())
-}
-
 /// Returns true if the files on disk have been edited locally. That is the case if they match neither the running
 /// configuration nor an installed version that is waiting for a restart.
 pub(crate) fn has_edits(directories: &Directories, on_disk: &ConfigFiles, running: &Sources) -> bool {
@@ -58,7 +51,7 @@ pub(crate) fn has_edits(directories: &Directories, on_disk: &ConfigFiles, runnin
 
 /// Returns true if a file has been edited on disk, and `new` has another text for it.
 pub(crate) fn loses_edits(on_disk: &ConfigFiles, running: &Sources, new: &ConfigFiles) -> bool {
-    let running = config_files(running);
+    let [on_disk, running] = [on_disk.clone(), config_files(running)].map(|files| with_comments_of(files, new));
     let mut texts = on_disk.texts().into_iter().zip(running.texts()).zip(new.texts());
     texts.any(|((on_disk, running), new)| on_disk != running && on_disk != new)
 }
@@ -66,9 +59,11 @@ pub(crate) fn loses_edits(on_disk: &ConfigFiles, running: &Sources, new: &Config
 /// Writes the files that differ from those on disk, and removes those that `files` does not contain. Either all changes
 /// are made or none.
 pub(crate) fn install_files(directories: &Directories, on_disk: &ConfigFiles, files: &ConfigFiles) -> io::Result<()> {
-    let changed = || on_disk.texts().into_iter().zip(files.texts()).filter(|(old, new)| old != new);
-    for ((name, old), _) in changed() {
-        old.map_or(Ok(()), |text| VersionStore::new(&directories.state).back_up_replaced(name, text.as_bytes()))?;
+    let mut contents = [None, None, None];
+    for (((name, old), (_, new)), bytes) in on_disk.texts().into_iter().zip(files.texts()).zip(&mut contents) {
+        let replaced = old.filter(|_| old != new).map(|_| read_for_edit(&directories.config.join(name))).transpose()?;
+        replaced.as_ref().map_or(Ok(()), |old| VersionStore::new(&directories.state).back_up_replaced(name, old))?;
+        *bytes = new.map(|text| keep_comments(text, &replaced.unwrap_or_default()));
     }
 
     // The scripts come first, so that the configuration never refers to a script that is still missing.
@@ -88,7 +83,6 @@ pub(crate) fn install_files(directories: &Directories, on_disk: &ConfigFiles, fi
 
     let kinds = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm];
     let old_and_new = on_disk.texts().into_iter().zip(files.texts());
-    let contents = files.texts().map(|(name, text)| Some(encode_like(&directories.config.join(name), text?)));
     for ((kind, bytes), ((name, old), (_, new))) in kinds.into_iter().zip(&contents).zip(old_and_new) {
         let path = directories.config.join(name);
         new.map_or(Ok(()), |text| restrict_if_secret(&path, kind, text))?;

@@ -1,5 +1,6 @@
 //! The versions of the configuration files: how they are stored, edited and installed on this node.
 
+pub(crate) mod comments;
 pub(crate) mod discovery;
 pub(crate) mod edit;
 pub(crate) mod referenced;

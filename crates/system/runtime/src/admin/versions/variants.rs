@@ -1,5 +1,6 @@
 //! Gives each node its own ha.cf in a configuration version. [`HaCfChange`] decides which lines a node keeps.
 
+use super::comments::with_comments_of;
 use hearth_api::{ConfigFiles, HaCfVariant};
 use hearth_config::HaCfChange;
 
@@ -19,9 +20,15 @@ impl ClusterFiles {
         self.running.iter().find(|(name, _)| name == node).map(|(_, files)| files)
     }
 
+    /// Returns `files` with each undecodable comment replaced by the text that a node or the latest version has for it.
+    pub(crate) fn with_known_comments(&self, files: ConfigFiles) -> ConfigFiles {
+        self.running.iter().map(|(_, running)| running).chain(&self.latest).fold(files, with_comments_of)
+    }
+
     /// Returns the files of the online node `author` with an ha.cf for every node. A node that has a confirmed ha.cf in
     /// `files` keeps it. The other nodes get the difference between `files` and the running files of `author`.
     pub(crate) fn distribute(&self, files: &ConfigFiles, author: &str) -> ConfigFiles {
+        let files = self.with_known_comments(files.clone());
         let new = files.ha_cf.as_deref().unwrap_or_default();
         let old = self.running_on(author).and_then(|files| files.ha_cf.as_deref()).unwrap_or(new);
         let change = HaCfChange { old, new };

@@ -23,8 +23,8 @@ pub use render::{line_and_column, render_diagnostics};
 pub use replacement::replace_atomically;
 pub(crate) use replacement::{FileReplacement, complete_replacement, replace_together};
 pub use survey::find_host_conflicts;
-pub use text::{MAX_FILE_BYTES, MAX_LINES, MAX_WORD_BYTES, TextError, check_limits, decode_text};
-pub(crate) use text::{decode_config as decoded, decode_for_edit};
+pub(crate) use text::decode_config as decoded;
+pub use text::{MAX_FILE_BYTES, MAX_LINES, MAX_WORD_BYTES, TextError, check_limits, decode_lines, decode_text};
 
 use hearth_config::Sources;
 use std::fs::Metadata;
