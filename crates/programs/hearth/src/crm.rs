@@ -172,7 +172,7 @@ pub(crate) fn ban_removal_command(program: &str, words: &[String], translation: 
 
     let directory =
         crate::agents::configured::agent_config_dir().unwrap_or_else(|| crate::apply::DEFAULT_CONFIG_DIR.into());
-    let text = std::fs::read_to_string(directory.join("resources.crm")).ok()?;
+    let text = hearth_runtime::files::read_text(&directory.join("resources.crm")).ok()??;
     let prefix = format!("cli-ban-{}-on-", resource.to_string_lossy());
     let model = hearth_crm::read(&text).0;
     let bans: Vec<&str> = model

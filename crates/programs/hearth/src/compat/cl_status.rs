@@ -291,7 +291,7 @@ fn query_parameter(options: &ClStatusOptions, status: &Status) -> CommandResult 
                     EXIT_NEGATIVE,
                 )
             })?;
-            find_directive(&String::from_utf8_lossy(&text), name)
+            find_directive(&hearth_runtime::files::decode_lines(&text), name)
         }
     };
 
