@@ -1,41 +1,35 @@
-//! Writes and reads tar archives (POSIX ustar), to the extent that `hearth report` needs.
+//! Writes and reads the tar archive of `hearth report`.
 
-/// The size of a header in bytes. File contents are padded to a multiple of this size.
-const BLOCK_SIZE: usize = 512;
+use tar::{Archive, Builder, EntryType, Header};
+
+/// The size of a header in bytes.
+pub(crate) const BLOCK_SIZE: usize = size_of::<Header>();
 
 /// An archive that is being built in memory.
-#[derive(Debug, Default)]
-pub(crate) struct TarBuilder(Vec<u8>);
+pub(crate) struct TarBuilder(Builder<Vec<u8>>);
+
+impl Default for TarBuilder {
+    fn default() -> TarBuilder {
+        TarBuilder(Builder::new(Vec::new()))
+    }
+}
 
 impl TarBuilder {
-    /// Adds a file that only its owner may read. The name must have at most 100 bytes, which holds because Hearth
-    /// chooses all names.
+    /// Adds a file that only its owner may read.
     pub(crate) fn add_file(&mut self, name: &str, contents: &[u8], mtime_seconds: u64) {
-        let mut header = [0; BLOCK_SIZE];
-        let mut set_field =
-            |offset: usize, value: &str| header[offset..offset + value.len()].copy_from_slice(value.as_bytes());
-        set_field(0, name);
-        set_field(100, "0000600\0");
-        set_field(108, "0000000\0");
-        set_field(116, "0000000\0");
-        set_field(124, &format!("{:011o}\0", contents.len()));
-        set_field(136, &format!("{mtime_seconds:011o}\0"));
-
-        // The checksum is computed with spaces in its own field. The `0` after them is the type flag of a regular file.
-        set_field(148, "        0");
-        set_field(257, "ustar\x0000");
-        let checksum: u32 = header.iter().map(|byte| u32::from(*byte)).sum();
-        header[148..156].copy_from_slice(format!("{checksum:06o}\0 ").as_bytes());
-
-        self.0.extend_from_slice(&header);
-        self.0.extend_from_slice(contents);
-        self.0.resize(self.0.len().next_multiple_of(BLOCK_SIZE), 0);
+        let mut header = Header::new_ustar();
+        header.set_entry_type(EntryType::Regular);
+        header.set_mode(0o600);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_size(contents.len() as u64);
+        header.set_mtime(mtime_seconds);
+        self.0.append_data(&mut header, name, contents).expect("Hearth chooses the names, and they are relative");
     }
 
     /// Appends the end-of-archive marker, and returns the archive.
-    pub(crate) fn into_archive(mut self) -> Vec<u8> {
-        self.0.resize(self.0.len() + 2 * BLOCK_SIZE, 0);
-        self.0
+    pub(crate) fn into_archive(self) -> Vec<u8> {
+        self.0.into_inner().expect("writing to memory cannot fail")
     }
 }
 
@@ -43,23 +37,13 @@ impl TarBuilder {
 /// complete files.
 pub(crate) fn read_files(archive: &[u8]) -> Option<Vec<(String, &[u8])>> {
     archive.get(257..262).filter(|magic| *magic == b"ustar")?;
-
-    let mut entries = Vec::new();
-    let mut remaining = archive;
-    while let Some((header, after_header)) = remaining.split_at_checked(BLOCK_SIZE).filter(|(header, _)| header[0] != 0)
-    {
-        let read_field = |from: usize, to: usize| {
-            let field = &header[from..to];
-            let end = field.iter().position(|byte| *byte == 0).unwrap_or(field.len());
-            String::from_utf8_lossy(&field[..end]).into_owned()
-        };
-
-        let Ok(size) = usize::from_str_radix(read_field(124, 136).trim(), 8) else { break };
-        let Some(contents) = after_header.get(..size) else { break };
-        entries.push((read_field(0, 100), contents));
-        remaining = after_header.get(size.next_multiple_of(BLOCK_SIZE)..).unwrap_or_default();
-    }
-    Some(entries)
+    let mut reader = Archive::new(archive);
+    let files = reader.entries().ok()?.map_while(|entry| {
+        let entry = entry.ok()?;
+        let contents = archive.get(entry.raw_file_position() as usize..)?.get(..entry.size() as usize)?;
+        Some((entry.path().ok()?.display().to_string(), contents))
+    });
+    Some(files.collect())
 }
 
 #[cfg(test)]

@@ -274,7 +274,7 @@ fn format_input_count(count: u64) -> String {
 fn newest_recording(file: &Path) -> Option<Result<Vec<u8>, CliError>> {
     // Check the tar header first, because a file that is not a report may be very large.
     let mut head = Vec::new();
-    File::open(file).ok()?.take(512).read_to_end(&mut head).ok()?;
+    File::open(file).ok()?.take(tar::BLOCK_SIZE as u64).read_to_end(&mut head).ok()?;
     tar::read_files(&head)?;
 
     let bytes = std::fs::read(file).ok()?;
