@@ -56,7 +56,7 @@ struct DeviceReader<'a> {
 /// Parses resources.crm, and returns the models of its resources. It must be called after ha.cf has been parsed, so
 /// that its fence devices follow those of the `stonith` lines.
 pub(crate) fn parse(text: &str, environment: &dyn Environment, file: &mut HaCf, report: &mut Report) -> CrmModels {
-    if let Some(at) = text.find('<').filter(|at| text[..*at].trim_start_matches('\u{feff}').trim().is_empty()) {
+    if let Some(at) = text.find('<').filter(|at| text[..*at].trim().is_empty()) {
         let diagnostic = error("another-file", at..at + 1, "this is XML, and resources.crm must be in crm syntax");
         report.push(diagnostic.help("`hearth configure to-crm FILE` translates it"));
         return CrmModels::default();

@@ -88,7 +88,7 @@ impl Lexer<'_> {
         let mut remaining = line;
 
         if self.open_token.is_none() {
-            remaining = line.trim_start_matches('\u{feff}').trim_start();
+            remaining = line.trim_start();
             if self.is_continued {
                 // The continuation prompt of crmsh and of the shell.
                 remaining = remaining.strip_prefix("> ").map_or(remaining, str::trim_start);

@@ -24,7 +24,7 @@ fn prompts_and_whitespace_do_not_change_the_definitions() {
         "\u{a0}\u{a0}",
     ];
     let others = [
-        format!("\u{feff}{}", CLEAN_CONFIG.replace('\n', "\r\n")),
+        CLEAN_CONFIG.replace('\n', "\r\n"),
         CLEAN_CONFIG.replace(' ', "\u{a0}"),
         CLEAN_CONFIG.replace("\\\n", "\\ "),
         CLEAN_CONFIG.replace("\\\n", "\\\\\n"),

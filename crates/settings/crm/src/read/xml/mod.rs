@@ -61,7 +61,7 @@ impl XmlTranslation {
 
 /// Returns true if the text is XML rather than crm syntax.
 pub fn is_xml(text: &str) -> bool {
-    text.trim_start_matches('\u{feff}').trim_start().starts_with('<')
+    text.trim_start().starts_with('<')
 }
 
 /// Translates a CIB into crm syntax. The status section is not configuration, and is skipped.
