@@ -101,6 +101,7 @@ fn guarded_groups<'a>(
             nodes.any(|other| is_resource_changing(cluster, state, &member.id, other))
         };
         state.is_running(group)
+            || state.overrides.drains.get(node).is_some_and(|guard| guard.groups.contains(&group.id))
             || state.versions.verification.as_ref().is_some_and(|verification| verification.watches(state, group))
             || group.resources.iter().any(is_changing)
     })

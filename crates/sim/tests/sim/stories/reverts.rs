@@ -128,18 +128,21 @@ fn drawn_changes_and_commands_from_several_nodes_leave_the_group_running() {
 /// Harm: the second command succeeds at once, and its operator reboots the node while the groups are returning to it.
 #[test]
 fn a_repeated_drain_shares_the_result_of_the_first() {
-    let mut world = Simulator::with_healthy_cluster(layout(WORKING_CRM, 2), 1, None);
-    let owner = world.site.running_on(&"web".into())[0];
-    world.act(&Act::Agent { node: 1 - owner, resource: "web".into(), fault: Some(AgentFault::FailStart) });
-    let drain = Request::NodeStandby { node: Some(world.site.name(owner).into()), on: true, force: false, wait: true };
-    world.request(owner, drain.clone());
-    world.run(ms(50));
+    for delay_ms in (0..200).step_by(5) {
+        let mut world = Simulator::with_healthy_cluster(layout(WORKING_CRM, 2), 1, None);
+        let owner = world.site.running_on(&"web".into())[0];
+        world.act(&Act::Agent { node: 1 - owner, resource: "web".into(), fault: Some(AgentFault::FailStart) });
+        let drain =
+            Request::NodeStandby { node: Some(world.site.name(owner).into()), on: true, force: false, wait: true };
+        world.request(owner, drain.clone());
+        world.run(ms(delay_ms));
 
-    let token = world.request(1 - owner, drain);
-    world.run(ms(5000));
-    assert_served(&world, "after the undo");
-    let reply = &world.site.hosts[1 - owner].replies[&token];
-    assert!(matches!(reply, Reply::Failed { .. }), "{reply:?}");
+        let token = world.request(1 - owner, drain);
+        world.run(ms(5000));
+        assert_served(&world, "after the undo");
+        let reply = &world.site.hosts[1 - owner].replies[&token];
+        assert!(matches!(reply, Reply::Failed { .. }), "after {delay_ms} ms: {reply:?}");
+    }
 }
 
 /// Harm: no node can be drained while an unrelated group is down.
