@@ -43,12 +43,12 @@ install_deb() {
     on "$1" sh -c 'dpkg --install /root/*.deb' | sed -n '/^hearth:/p'
 }
 
-# start_cluster [LINE]: the line is added to ha.cf.
+# start_cluster LINE: the line is added to ha.cf.
 start_cluster() {
     local node
     for node in web1 web2; do
         printf 'auth 1\n1 sha256 key-of-this-test\n' | put $node /etc/ha.d/authkeys 600
-        printf '%s\n' 'node web1 web2' 'bcast eth0 eth1' 'auto_failback off' "${1:-}" | put $node /etc/ha.d/ha.cf
+        printf '%s\n' 'node web1 web2' 'bcast eth0 eth1' 'auto_failback off' "$1" | put $node /etc/ha.d/ha.cf
         echo "web1 $ADDRESS/24/eth0 echo-service" | put $node /etc/ha.d/haresources
         put $node /usr/local/bin/echo-server 755 <<'PERL'
 #!/usr/bin/perl
