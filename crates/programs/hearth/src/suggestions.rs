@@ -146,8 +146,11 @@ const ADVICE_BY_KEYWORDS: &[(&[&str], &str)] = &[
 /// Maps the commands that Hearth has removed to advice. Only the name of the command is compared, because a resource may have
 /// the same name.
 const REMOVED_COMMANDS: &[(&str, &str)] = &[
-    ("standby", "`hearth move GROUP` or `hearth move --from NODE`; `hearth node drain` also keeps the node empty"),
-    ("takeover", "`hearth move GROUP NODE` or `hearth move --to NODE`"),
+    (
+        "standby",
+        "`hearth move GROUP`, `hearth move --from NODE` or `hb_standby local|foreign`; `hearth node drain` also keeps the node empty",
+    ),
+    ("takeover", "`hearth move GROUP NODE`, `hearth move --to NODE` or `hb_takeover local|foreign`"),
     ("failback", "`hearth move --back`"),
     ("release", "`hearth clear RESOURCE` or `hearth clear NODE`"),
     ("why-not", "`hearth why RESOURCE NODE`"),
