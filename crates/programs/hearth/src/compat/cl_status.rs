@@ -285,13 +285,14 @@ fn query_parameter(options: &ClStatusOptions, status: &Status) -> CommandResult 
         "hbversion" => Some(status.version.clone()),
         _ => {
             let file = Path::new(&directory).join("ha.cf");
-            let text = std::fs::read(&file).map_err(|error| {
+            let decode = |bytes: Vec<u8>| hearth_runtime::files::decode_text(&bytes).map_err(std::io::Error::other);
+            let text = std::fs::read(&file).and_then(decode).map_err(|error| {
                 (
                     format!("Cannot get parameter {}'s value: {}: {error}\n", sanitize(name), file.display()),
                     EXIT_NEGATIVE,
                 )
             })?;
-            find_directive(&hearth_runtime::files::decode_lines(&text), name)
+            find_directive(&text, name)
         }
     };
 

@@ -30,6 +30,11 @@ pub(crate) fn save_loaded_files(dirs: &Directories, sources: &Sources) {
     }
 }
 
+/// Reads the files on disk without the texts that [`with_saved_files`] replaces, because one of those may be unreadable.
+pub(crate) fn read_without_texts(dirs: &Directories) -> std::io::Result<Sources> {
+    files::read_sources_except(&dirs.config, &["ha.cf", "haresources", "resources.crm"])
+}
+
 /// Returns `on_disk` with the texts that were loaded last. Returns `None` without ha.cf, because the node may have been retired.
 pub(crate) fn with_saved_files(dirs: &Directories, on_disk: &Sources) -> Option<Sources> {
     on_disk.ha_cf.as_ref()?;
@@ -54,7 +59,9 @@ pub(crate) struct FileExaminer(Option<(Sources, Option<UnusableFiles>)>);
 impl FileExaminer {
     /// Returns `None` if the daemon could rejoin the cluster with the files on disk. Blocks.
     pub(crate) fn examine(&mut self, dirs: &Directories, running: &Sources) -> Option<UnusableFiles> {
-        let Ok(on_disk) = read_with_known_comments(dirs) else { return Some(UnusableFiles::Fatal) };
+        let Ok(on_disk) = read_with_known_comments(dirs).or_else(|_| read_without_texts(dirs)) else {
+            return Some(UnusableFiles::Fatal);
+        };
         if !LocalEnvironment::new(&dirs.config).permission_errors().is_empty() {
             return Some(UnusableFiles::Fatal);
         }

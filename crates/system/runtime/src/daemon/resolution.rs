@@ -3,7 +3,7 @@
 //! At boot the name server may come up after hearthd. A node that started without a heartbeat path or a ping node could
 //! wrongly consider its peer dead, so the daemon starts only when it has every address.
 
-use crate::config::fallback::with_saved_files;
+use crate::config::fallback::{read_without_texts, with_saved_files};
 use crate::config::files::{LocalEnvironment, REFUSAL_SUFFIX};
 use crate::config::setup::{DaemonError, Directories, StartConfig, accept_parsed, read_sources};
 use crate::os::sys::{STACK_SIZE, wait_for_signal};
@@ -74,9 +74,14 @@ pub fn wait_for_names(dirs: &Directories, node: Option<&str>) -> Result<Option<S
 }
 
 fn try_read_config(dirs: &Directories, node: Option<&str>) -> Result<ReadAttempt, DaemonError> {
-    let on_disk = read_sources(dirs, node)?;
-    parse_once(dirs, on_disk.clone()).or_else(|error| {
-        let Some(Ok(mut attempt)) = with_saved_files(dirs, &on_disk).map(|saved| parse_once(dirs, saved)) else {
+    read_sources(dirs, node).and_then(|on_disk| parse_once(dirs, on_disk)).or_else(|error| {
+        // The saved texts may not fit scripts that are half installed.
+        let on_disk =
+            crate::config::files::complete_replacement(&dirs.config).and_then(|()| read_without_texts(dirs)).ok();
+        let on_disk = on_disk.map(|it| Sources { nodeinfo: node.map(str::to_owned).or(it.nodeinfo), ..it });
+        let Some(Ok(mut attempt)) =
+            on_disk.and_then(|it| with_saved_files(dirs, &it)).map(|saved| parse_once(dirs, saved))
+        else {
             return Err(error);
         };
         if let ReadAttempt::Ready(loaded) = &mut attempt {
@@ -105,4 +110,40 @@ fn parse_once(dirs: &Directories, sources: Sources) -> Result<ReadAttempt, Daemo
 fn notify_systemd(state: &[NotifyState<'_>]) {
     // Without systemd there is nothing to notify.
     let _ = sd_notify::notify(state);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::fallback::{FileExaminer, UnusableFiles, save_loaded_files};
+    use std::os::unix::fs::PermissionsExt;
+
+    /// Harm: a node stays down after a reboot, because an editor or a power cut has left NUL bytes in a file.
+    #[test]
+    fn a_file_that_is_not_text_is_replaced_by_the_saved_one_unless_it_holds_the_keys() {
+        let root = tempfile::tempdir().unwrap();
+        let dirs = Directories { config: root.path().into(), state: root.path().into(), run: root.path().into() };
+        let write = |name: &str, text: &str| {
+            std::fs::write(root.path().join(name), text).unwrap();
+            std::fs::set_permissions(root.path().join(name), std::fs::Permissions::from_mode(0o600)).unwrap();
+        };
+        write("ha.cf", "node a b\nucast lo 192.0.2.2\n");
+        write("haresources", "# Nothing yet.\n");
+        write("authkeys", "auth 1\n1 sha256 7c1e9b04d6f2a83559e0b7a1c4d8f3267e5a90bc\n");
+        let running = read_sources(&dirs, Some("a")).unwrap();
+        save_loaded_files(&dirs, &running);
+
+        for name in ["haresources", "ha.cf"] {
+            write(name, "a\0 \0");
+            let Ok(ReadAttempt::Ready(loaded)) = try_read_config(&dirs, Some("a")) else {
+                panic!("{name}: no fallback")
+            };
+            assert!(loaded.sources == running && loaded.notes.contains("NUL bytes"), "{name}: {}", loaded.notes);
+            assert_eq!(FileExaminer::default().examine(&dirs, &running), Some(UnusableFiles::Fallback));
+        }
+
+        write("authkeys", "a\0u\0");
+        assert!(try_read_config(&dirs, Some("a")).is_err());
+        assert_eq!(FileExaminer::default().examine(&dirs, &running), Some(UnusableFiles::Fatal));
+    }
 }

@@ -40,9 +40,17 @@ use std::path::Path;
 /// Fails if any file cannot be read or is not a plausible text file. The message has one line with the path and reason
 /// for each such file.
 pub fn read_sources(directory: &Path) -> io::Result<Sources> {
+    read_sources_except(directory, &[])
+}
+
+/// Like [`read_sources`], but the files with these names count as empty if they exist.
+pub(crate) fn read_sources_except(directory: &Path, skipped: &[&str]) -> io::Result<Sources> {
     let mut errors: Vec<io::Error> = Vec::new();
     let mut read_file = |name: &str| -> Option<String> {
         let path = directory.join(name);
+        if skipped.contains(&name) {
+            return path.exists().then(String::new);
+        }
         read_text(&path).map_err(|error| with_path(&path, &error)).unwrap_or_else(|error| {
             errors.push(error);
             None

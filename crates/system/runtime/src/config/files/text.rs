@@ -51,7 +51,7 @@ pub enum TextError {
     /// The file contains NUL bytes.
     #[error(
         "not a text file in UTF-8: it contains NUL bytes, like UTF-16 without a byte order mark, UTF-32, a program, \
-         an archive or a damaged file"
+         an archive or a damaged file; save it as UTF-8, or restore it"
     )]
     Binary,
     /// The file has the described format instead of plain text.
