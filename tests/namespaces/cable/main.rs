@@ -13,6 +13,7 @@ mod addresses;
 mod alert;
 mod anycast;
 mod apply;
+mod apply_scripts;
 mod arp_table;
 mod beside;
 mod broken_script;
