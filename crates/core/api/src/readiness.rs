@@ -4,13 +4,9 @@ use crate::{AttributeScope, Status};
 use alloc::borrow::ToOwned;
 use alloc::string::String;
 use alloc::vec::Vec;
+use hearth_types::NodeFact;
 use hearth_types::{Readiness, ReadinessError};
 use serde::{Deserialize, Serialize};
-
-/// The prefix of the attribute for a group whose readiness test is failing on the node. Its value is the reason.
-pub const UNREADY_PREFIX: &str = "unready::";
-/// The prefix of the permanent attribute for a resource whose last start on the node has failed. Its value is the reason.
-pub const START_FAILED_PREFIX: &str = "start-failed::";
 
 /// The results of testing whether one group would start on one node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -68,20 +64,14 @@ impl GroupReadiness {
 impl Status {
     /// Returns false if a readiness test is failing on a node, or if the last start of a resource there has failed.
     pub fn is_node_ready(&self, name: &str) -> bool {
-        [UNREADY_PREFIX, START_FAILED_PREFIX]
-            .iter()
-            .all(|prefix| self.prefixed_attributes(name, prefix).next().is_none())
+        !self.node_facts(name).any(|(fact, _)| matches!(fact, NodeFact::Unready(_) | NodeFact::StartFailed(_)))
     }
 
-    /// Returns the attributes of a node whose names begin with `prefix`, each as the rest of its name and its value.
-    pub fn prefixed_attributes<'a>(
-        &'a self,
-        name: &'a str,
-        prefix: &'a str,
-    ) -> impl Iterator<Item = (&'a str, &'a str)> {
+    /// Returns the facts that a node has published, each with its value.
+    pub fn node_facts<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (NodeFact<'a>, &'a str)> {
         self.attributes.iter().filter_map(move |attribute| match &attribute.of {
             AttributeScope::Run { node } | AttributeScope::Node { node } if node == name => {
-                Some((attribute.name.strip_prefix(prefix)?, attribute.value.as_str()))
+                Some((NodeFact::parse(&attribute.name)?, attribute.value.as_str()))
             }
             _ => None,
         })

@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
+use hearth_types::NodeFact;
 use hearth_types::{GroupId, Incarnation, NodeName, Table};
 use serde::{Deserialize, Serialize};
 
@@ -14,8 +15,6 @@ use crate::{ClusterState, Rejection, list};
 pub const MAX_ATTRIBUTE_BYTES: usize = 1024;
 /// The maximum number of attributes in the cluster state.
 pub const MAX_ATTRIBUTES: usize = 4096;
-/// The prefix of the attribute for a group with a script that can no longer report its status. Its value is the error.
-pub const BROKEN_SCRIPT_PREFIX: &str = "broken-script::";
 
 /// The owner and the lifetime of an attribute.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -109,10 +108,15 @@ impl ClusterState {
         get(AttributeOwner::Transient(node.clone())).or_else(|| get(AttributeOwner::Node(node.clone())))
     }
 
+    /// Returns the value of a fact that a node has published.
+    pub fn fact(&self, node: &NodeName, fact: NodeFact<'_>) -> Option<&str> {
+        if self.attributes.is_empty() { None } else { self.attribute(node, &fact.name()) }
+    }
+
     /// Returns the owner of a group and the error, if a script of the group is broken there. Its stop would fail.
     pub fn broken_script(&self, group: &GroupId) -> Option<(&NodeName, &str)> {
         let node = &self.assignments.get(group).filter(|_| !self.attributes.is_empty())?.node;
-        Some((node, self.attribute(node, &alloc::format!("{BROKEN_SCRIPT_PREFIX}{group}"))?))
+        Some((node, self.fact(node, NodeFact::BrokenScript(group.as_str()))?))
     }
 
     /// Returns the promotion score that the agent of an instance has set with `crm_master`. `None` means that the

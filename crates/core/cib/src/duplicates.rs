@@ -4,6 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use hearth_types::shell::quote;
 use hearth_types::{MultipleActive, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
@@ -70,8 +71,9 @@ impl ClusterState {
             MultipleActive::Block => Some("is unmanaged"),
         };
 
-        let message =
-            outcome.map(|outcome| format!("it {}, and {outcome} until `hearth clear {id}`", found.describe_finding()));
+        let message = outcome.map(|outcome| {
+            format!("it {}, and {outcome} until `hearth clear {word}`", found.describe_finding(), word = quote(&id))
+        });
         self.overrides.duplicates.insert(id.clone(), found);
         message
     }

@@ -8,14 +8,11 @@ use crate::resources::blocked_starts::delayed_operation;
 use hearth_api::{GroupHealth, RunState};
 use hearth_cib::{ChangeVerification, ClusterState, Entry, VerificationStage};
 use hearth_scheduler::{Demand, DestinationBlocker};
+use hearth_types::NodeFact;
 use hearth_types::output::summarize_failure;
 use hearth_types::{Index, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-
-/// The name of the node attribute that is set while an agent reloads new parameters. A reload changes no resource state
-/// unless it fails, so only this attribute shows that one is in progress. The name is stored, and must not change.
-pub(crate) const RELOADING_ATTRIBUTE: &str = "reloading";
 
 /// The interval at which the groups are evaluated. Each evaluation costs one plan.
 const EVALUATION_INTERVAL: Duration = Duration::from_millis(100);
@@ -167,7 +164,7 @@ fn evaluate_groups(view: &ReportContext<'_>, state: &ClusterState, verification:
     let watched: Vec<usize> = (0..groups.len()).filter(is_watched).collect();
 
     let is_changing = |index: &usize| groups[*index].health == Some(GroupHealth::Changing);
-    let is_reloading = alive.alive.iter().any(|node| state.attribute(node, RELOADING_ATTRIBUTE).is_some());
+    let is_reloading = alive.alive.iter().any(|node| state.fact(node, NodeFact::Reloading).is_some());
     if watched.iter().any(is_changing) || is_reloading || !plan.actions.is_empty() {
         return ChangeOutcome::Changing;
     }

@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::{ClusterState, MemberState, NodeState};
 use hearth_model::graph::Action;
+use hearth_types::shell::quote;
 use hearth_types::{
     AssignmentId, MembershipGeneration, NodeName, OpAction, OpId, OpOptions, OpRequest, ResourceId, ResourceSpec,
     Timestamp,
@@ -304,7 +305,8 @@ impl Executor {
         }
         if let Some(failed) = self.find_halting_failure(id, resource) {
             return StartBlocker::persistent(format!(
-                "{failed} has failed, and stays stopped (on_fail stop) until `hearth clear {failed}`"
+                "{failed} has failed, and stays stopped (on_fail stop) until `hearth clear {word}`",
+                word = quote(&failed)
             ));
         }
 

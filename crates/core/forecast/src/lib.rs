@@ -25,16 +25,12 @@ use alloc::{format, vec};
 use hearth_api::LossView;
 use hearth_cib::ClusterState;
 use hearth_config::ClusterConfig;
-use hearth_scheduler::reason::render_condition;
 use hearth_scheduler::{Destination, DestinationBlocker, LiveView, destinations};
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
 pub use change::groups_stranded_by;
 pub use preview::HealthyPreview;
-pub use readiness::{
-    CANNOT_FENCE_ATTRIBUTE, CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, UNTESTED_ATTRIBUTE, Watchdog,
-    cannot_fence_value, readiness_risk,
-};
+pub use readiness::{Watchdog, cannot_fence_value, readiness_risk};
 pub use risk::Risk;
 pub use summary::{describe_choice, protection_summary};
 pub use takeover::{releases_data_unfenced, takeover_policy};
@@ -119,7 +115,7 @@ pub fn groups_stranded_without<'a>(
             return Some((group, risk.reason(node)));
         }
         match destination.blocker.filter(|_| is_owner && !group.is_instance() && destination.members == 0)? {
-            DestinationBlocker::Obstacle(other, text) => Some((group, format!("{other} {text}"))),
+            DestinationBlocker::Obstacle(other, obstacle) => Some((group, format!("{other} {obstacle}"))),
             _ => None,
         }
     };
@@ -226,8 +222,8 @@ impl LossOutcome<'_> {
                     return Some(risk);
                 }
             }
-            Some(DestinationBlocker::Obstacle(node, text)) if is_whole && *members > 0 => {
-                return Some(Risk::LastResort { node: node.clone(), text: render_condition(text).into() });
+            Some(DestinationBlocker::Obstacle(node, obstacle)) if is_whole && *members > 0 => {
+                return Some(Risk::LastResort { node: node.clone(), obstacle: obstacle.clone() });
             }
             None if is_whole => {
                 return node
@@ -246,11 +242,11 @@ impl LossOutcome<'_> {
                 Risk::AgentElects
             }
             Some(DestinationBlocker::Unscored(node)) => Risk::Unscored { node: node.clone() },
-            Some(DestinationBlocker::Obstacle(node, text)) if self.inputs.would_retry_start(group, node) => {
-                Risk::LastResort { node: node.clone(), text: render_condition(text).into() }
+            Some(DestinationBlocker::Obstacle(node, obstacle)) if self.inputs.would_retry_start(group, node) => {
+                Risk::LastResort { node: node.clone(), obstacle: obstacle.clone() }
             }
-            Some(DestinationBlocker::Obstacle(node, text)) => {
-                Risk::StandbyObstacle { node: node.clone(), text: render_condition(text).into() }
+            Some(DestinationBlocker::Obstacle(node, obstacle)) => {
+                Risk::StandbyObstacle { node: node.clone(), obstacle: obstacle.clone() }
             }
             _ => Risk::Constraints,
         })

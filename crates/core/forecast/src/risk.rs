@@ -1,10 +1,13 @@
 //! The reasons why a group would not survive the loss of a node, and their remedies.
 
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use hearth_cib::ClusterState;
 use hearth_config::ClusterConfig;
-use hearth_types::{GroupSpec, NodeName, OpAction, ResourceId, ResourceKind, ResourceSpec};
+use hearth_scheduler::Obstacle;
+use hearth_scheduler::reason::render_condition;
+use hearth_types::shell::quote;
+use hearth_types::{GroupSpec, NodeName, ResourceId, ResourceKind, ResourceSpec};
 
 /// Why a group would be down or impaired after the loss of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,10 +41,14 @@ pub enum Risk {
     FewerPings { node: NodeName, reached: u16, total: u16 },
     /// A node cannot use the disk of the tiebreaker.
     NoDiskLock { node: NodeName },
-    /// A node has an obstacle. The text is phrased to follow the node's name.
-    StandbyObstacle { node: NodeName, text: String },
+    /// A node has an obstacle.
+    StandbyObstacle { node: NodeName, obstacle: Obstacle },
     /// A node has an obstacle, but would get the group, or retry its start, because no other node is left.
-    LastResort { node: NodeName, text: String },
+    LastResort { node: NodeName, obstacle: Obstacle },
+    /// A node has no link on any network.
+    Isolated { node: NodeName },
+    /// The state disk of a node is full, and the node has no reserve on it.
+    NoReserve { node: NodeName },
     /// A readiness test is failing on a node.
     Unready { node: NodeName, reason: String },
     /// A node has joined, and has not finished its first readiness tests.
@@ -78,6 +85,11 @@ impl Risk {
         )
     }
 
+    /// Returns true if an operator's command causes the risk.
+    pub fn is_planned(&self) -> bool {
+        matches!(self, Risk::StandbyObstacle { obstacle, .. } if obstacle.is_planned()) || *self == Risk::Unmanaged
+    }
+
     /// Returns true if the failover would be attempted, and might succeed.
     pub fn is_uncertain(&self) -> bool {
         matches!(
@@ -111,7 +123,13 @@ impl Risk {
                 format!("{node} reaches only {reached} of {total} ping nodes")
             }
             Risk::NoDiskLock { node } => format!("{node} cannot use the tiebreaker disk"),
-            Risk::StandbyObstacle { node, text } | Risk::LastResort { node, text } => format!("{node} {text}"),
+            Risk::StandbyObstacle { node, obstacle } | Risk::LastResort { node, obstacle } => {
+                format!("{node} {}", render_condition(&obstacle.to_string()))
+            }
+            Risk::Isolated { node } => format!("{node} has no link on any network"),
+            Risk::NoReserve { node } => {
+                format!("the state disk of {node} is full, and its file system allows no reserve")
+            }
             Risk::Unready { node, reason } => format!("{node} is not ready ({reason})"),
             Risk::Untested { node } => format!("{node} has not finished its readiness tests"),
             Risk::LastStartFailed { node, resource, reason } => {
@@ -152,44 +170,18 @@ impl Risk {
                 format!("Check the network of {node} and the `ping` lines of ha.cf.")
             }
             Risk::NoDiskLock { node } => format!("`hearth status` on {node} shows the error."),
-            Risk::StandbyObstacle { node, text } | Risk::LastResort { node, text } => {
-                return standby_remedy(state, group, node, text);
+            Risk::StandbyObstacle { node, obstacle } | Risk::LastResort { node, obstacle } => {
+                return obstacle.remedy(node);
             }
+            Risk::Isolated { node } => format!("Check the cable and the switch port of {node}."),
+            Risk::NoReserve { node } => format!("Free space on the state disk of {node}."),
             Risk::Unready { .. } => "Fix the cause; `hearth drill --dry-run` repeats the tests.".into(),
             Risk::Untested { node } => format!("If this lasts, check whether a file system is hanging on {node}."),
-            Risk::LastStartFailed { resource, .. } => format!("Fix the cause, then run `hearth clear {resource}`."),
+            Risk::LastStartFailed { resource, .. } => {
+                format!("Fix the cause, then run `hearth clear {word}`.", word = quote(&resource))
+            }
             Risk::Unscored { node } => format!("Check the replication to {node}."),
-            Risk::Constraints => format!("`hearth why {}` shows why each node is excluded.", group.id),
+            Risk::Constraints => format!("`hearth why {}` shows why each node is excluded.", quote(&group.id)),
         })
     }
-}
-
-/// Returns what makes a node available as a standby for a group again, if that is known. `obstacle` is the text that the
-/// remedy follows.
-fn standby_remedy(state: &ClusterState, group: &GroupSpec, node: &NodeName, obstacle: &str) -> Option<String> {
-    if state.overrides.standby.contains_key(node) {
-        return Some(format!("Run `hearth node online {node}` to bring it back."));
-    }
-
-    // A node that has rejoined with a failed disk cannot report that.
-    if state.is_admitted(node) && state.nodes.get(node).is_some_and(|info| !info.has_probed) {
-        return Some(format!("If this lasts, run `hearth status` on {node}: its state disk may be full or failing."));
-    }
-
-    // Several members may have failed. The obstacle names the one that counts, before it quotes that member's message.
-    let words = format!("{} ", obstacle.replace(", ", " "));
-    let clear_failure = |action: OpAction| {
-        let failed = group.resources.iter().filter(|member| state.failure_count(&member.id, node, action) > 0);
-        let member = failed.min_by_key(|member| words.find(&format!(" {} ", member.id)).unwrap_or(usize::MAX))?;
-        Some(format!("Fix the cause, then run `hearth clear {}`.", member.id))
-    };
-    let repair_node = || {
-        let unservable = &state.nodes.get(node)?.unservable_resources;
-        Some(match group.resources.iter().find(|member| unservable.contains(&member.id))?.address() {
-            None => format!("Install or unmask it there; `hearth check` on {node} shows the cause."),
-            Some(_) => format!("Check the cable and the switch port of {node}."),
-        })
-    };
-    // The planner looks for obstacles in this order.
-    clear_failure(OpAction::Start).or_else(repair_node).or_else(|| clear_failure(OpAction::Monitor))
 }

@@ -1,6 +1,6 @@
 //! The cluster state that the surviving nodes would agree on after a node has lost its power or its daemon.
 
-use crate::readiness::{CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, Watchdog, failing_device};
+use crate::readiness::{Watchdog, failing_device};
 use crate::{ForecastInputs, Risk};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -10,6 +10,7 @@ use hearth_fencer::{
     BlockedResources, ClusterSize, DiskLock, HostProbe, LocalFault, PeerEvidence, PingResult, TakeoverDecision,
     TakeoverPolicy, TakeoverSituation, WaitReason, decide_takeover, releases_data,
 };
+use hearth_types::NodeFact;
 use hearth_types::{NodeName, PermitKind, ResourceId, Timestamp};
 
 /// A timestamp by which every timeout of the takeover decision has passed.
@@ -64,7 +65,7 @@ pub(crate) fn state_after_confirm_off(state: &ClusterState, node: &NodeName) -> 
     );
 
     // The last node that is left does not wait for its link to settle (R-MEM-7).
-    let is_settling = |name: &NodeName| state.attribute(name, hearth_scheduler::SETTLING_ATTRIBUTE).is_some();
+    let is_settling = |name: &NodeName| state.fact(name, NodeFact::LinkSettling).is_some();
     let can_serve = |name: &&NodeName| {
         after.is_admitted(name) && !state.model.is_witness(name) && !state.overrides.standby.contains_key(*name)
     };
@@ -109,7 +110,7 @@ impl ForecastInputs<'_> {
         }
 
         if evidence.local_fault == Some(LocalFault::Isolated) {
-            return blocked(Risk::StandbyObstacle { node: peer.clone(), text: "has no link on any network".into() });
+            return blocked(Risk::Isolated { node: peer.clone() });
         }
 
         let mut decision = decide_takeover(policy, TakeoverSituation::Survivor, &evidence, AFTER_TIMEOUTS);
@@ -149,7 +150,7 @@ impl ForecastInputs<'_> {
         let (reached, total) = self.cluster_state.nodes[peer].ping_counts;
         let reset_at = (self.watchdogs.get(lost) == Some(&Watchdog::Hardware)).then_some(Timestamp::ZERO);
         let lock = DiskLock { lease_expires_at: Timestamp::ZERO, reset_at };
-        let isolated = self.cluster_state.attribute(peer, NO_CARRIER_ATTRIBUTE).map(|_| LocalFault::Isolated);
+        let isolated = self.cluster_state.fact(peer, NodeFact::NoCarrier).map(|_| LocalFault::Isolated);
 
         PeerEvidence {
             local_fault: self.view.without_disk.contains(peer).then_some(LocalFault::CannotWrite).or(isolated),
@@ -158,7 +159,7 @@ impl ForecastInputs<'_> {
             } else {
                 PingResult::Minority
             },
-            disk_lock: self.cluster_state.attribute(peer, CANNOT_LOCK_ATTRIBUTE).is_none().then_some(lock),
+            disk_lock: self.cluster_state.fact(peer, NodeFact::CannotLockDisk).is_none().then_some(lock),
             ..self.evidence_after_loss(ClusterSize::Pair)
         }
     }

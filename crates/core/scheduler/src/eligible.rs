@@ -1,10 +1,10 @@
 //! The eligibility rule, which sorts the nodes that can run a group into tiers (R-TAKE-15).
 //!
 //! A better tier outweighs every score. The rule is the same for a group of haresources, a resource of resources.crm
-//! and a promoted role. Nodes that cannot run the group at all have an [`Obstacle`](crate::obstacles::Obstacle) instead.
+//! and a promoted role. Nodes that cannot run the group at all have an [`Obstacle`](crate::obstacle_search::Obstacle) instead.
 
 use crate::LiveView;
-use crate::obstacles::check_results;
+use crate::obstacle_search::check_results;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use hearth_cib::{ClusterState, PlacementKind, RequestedPlacement};

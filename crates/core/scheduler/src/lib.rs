@@ -21,7 +21,8 @@ mod explain;
 mod foreign_address;
 mod incremental;
 mod management;
-mod obstacles;
+mod obstacle;
+mod obstacle_search;
 mod provider;
 pub mod reason;
 pub mod score;
@@ -39,8 +40,9 @@ use serde::{Deserialize, Serialize};
 pub use explain::{explain_scores, unit_placements};
 pub use foreign_address::ForeignAddress;
 pub use incremental::{ComputedPlacement, IncrementalPlanner};
-pub use obstacles::{DEFAULT_FAILURE_THRESHOLD, SETTLING_ATTRIBUTE};
-pub use provider::{ProviderStatus, is_provider_overdue, provider_attribute};
+pub use obstacle::{FailureEffect, Obstacle};
+pub use obstacle_search::DEFAULT_FAILURE_THRESHOLD;
+pub use provider::{ProviderStatus, is_provider_overdue};
 pub use steps::destination::{Destination, DestinationBlocker, destinations};
 pub use steps::roles::retained_promotions;
 pub use targets::Demand;
@@ -144,8 +146,8 @@ pub struct GroupPlacement {
     pub alternatives: Vec<Alternative>,
     /// The condition that the group is waiting for, if an action is due but is not possible now.
     pub blocked: Option<String>,
-    /// True if `blocked`, or the reason why the group has no node, tells the operator what to do.
-    pub includes_remedy: bool,
+    /// True if the obstacle that keeps the group from running lasts until a step that its description names.
+    pub awaits_operator: bool,
     /// Whether the group should be running.
     pub demand: Demand,
     /// The predecessor that the group is waiting for.
@@ -174,7 +176,7 @@ pub struct Plan {
 
 /// Returns true if the node has no obstacle to running the group.
 pub fn can_run_group(state: &ClusterState, view: &LiveView, group: &GroupSpec, node: &NodeName) -> bool {
-    obstacles::find_obstacle(state, view, group, node).is_none()
+    obstacle_search::find_obstacle(state, view, group, node).is_none()
 }
 
 /// Returns true if a fault or a shutdown keeps a group off a node, as opposed to a placement command or the configuration.
@@ -183,7 +185,7 @@ pub fn has_fault(state: &ClusterState, view: &LiveView, group: &GroupSpec, node:
         view.leaving.contains(node)
             || state.nodes.get(node).is_some_and(|it| it.member == hearth_cib::MemberState::Left)
     };
-    obstacles::find_obstacle(state, view, group, node)
+    obstacle_search::find_obstacle(state, view, group, node)
         .is_some_and(|obstacle| obstacle.is_fault() || (!obstacle.is_due_to_config() && is_shut_down()))
 }
 

@@ -6,9 +6,8 @@ use alloc::format;
 use alloc::string::String;
 use core::net::IpAddr;
 use hearth_cib::ClusterState;
+use hearth_types::NodeFact;
 use hearth_types::NodeName;
-
-const PROVIDER_ATTRIBUTE_PREFIX: &str = "assigned::";
 
 /// The state of an address at its provider, as one node reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +42,7 @@ impl ProviderStatus {
         Self::Ready,
     ];
 
-    /// Decodes the value of a [`provider_attribute`] into its status and error. Returns `None` for an unknown status.
+    /// Decodes the value of a [`NodeFact::Provider`] into its status and error. Returns `None` for an unknown status.
     pub fn decode(value: &str) -> Option<(ProviderStatus, Option<&str>)> {
         let (token, error) = match value.split_once(':') {
             Some((token, error)) => (token, Some(error.strip_prefix(' ').unwrap_or(error))),
@@ -52,7 +51,7 @@ impl ProviderStatus {
         Some((Self::ALL.into_iter().find(|status| status.token() == token)?, error))
     }
 
-    /// Returns the value of a [`provider_attribute`] with this status and an optional error. It is a stored format.
+    /// Returns the value of a [`NodeFact::Provider`] with this status and an optional error. It is a stored format.
     pub fn encode(self, error: Option<&str>) -> String {
         match error {
             Some(error) => format!("{}: {error}", self.token()),
@@ -74,32 +73,28 @@ impl ProviderStatus {
     }
 }
 
-/// Returns the name of the node attribute that holds the [`ProviderStatus`] of an address.
-pub fn provider_attribute(ip: IpAddr) -> String {
-    format!("{PROVIDER_ATTRIBUTE_PREFIX}{ip}")
-}
-
 /// Returns true if any node has an attribute for a provider.
 pub(crate) fn has_provider_reports(state: &ClusterState) -> bool {
-    state.attributes.iter().any(|(_, name, _)| name.starts_with(PROVIDER_ATTRIBUTE_PREFIX))
+    state.attributes.iter().any(|(_, name, _)| matches!(NodeFact::parse(name), Some(NodeFact::Provider(_))))
 }
 
 /// Returns true if any node's attribute for a provider differs between two cluster states.
 pub(crate) fn have_provider_reports_changed(state: &ClusterState, before: &ClusterState) -> bool {
-    let [now, before] = [state, before]
-        .map(|snapshot| snapshot.attributes.iter().filter(|(_, name, _)| name.starts_with(PROVIDER_ATTRIBUTE_PREFIX)));
+    let [now, before] = [state, before].map(|snapshot| {
+        snapshot.attributes.iter().filter(|(_, name, _)| matches!(NodeFact::parse(name), Some(NodeFact::Provider(_))))
+    });
     !now.eq(before)
 }
 
 /// Returns true if `node` owns the address and has been waiting too long for the provider.
 pub fn is_provider_overdue(state: &ClusterState, node: &NodeName, ip: IpAddr) -> bool {
-    let report = state.attribute(node, &provider_attribute(ip)).and_then(ProviderStatus::decode);
+    let report = state.fact(node, NodeFact::Provider(ip)).and_then(ProviderStatus::decode);
     matches!(report, Some((ProviderStatus::Overdue, _)))
 }
 
 /// Returns why another node is a better owner of the address, phrased to follow the name of `node`.
 pub(crate) fn provider_drawback(state: &ClusterState, view: &LiveView, node: &NodeName, ip: IpAddr) -> Option<String> {
-    let Some(value) = state.attribute(node, &provider_attribute(ip)) else {
+    let Some(value) = state.fact(node, NodeFact::Provider(ip)) else {
         // The provider itself may be down. Do not move to a node that has not reached it, because the address would
         // still be routed to the old node.
         let is_owner_overdue = view.alive.iter().any(|other| is_provider_overdue(state, other, ip));

@@ -5,13 +5,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
 /// Quotes a word so that a shell reads it back unchanged. A word without special characters is returned as it is.
 pub fn shell_quote(word: &OsStr) -> OsString {
-    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_./:@%+,".contains(byte);
-    if !word.is_empty() && word.as_bytes().iter().all(is_plain) {
-        return word.to_owned();
-    }
-
-    let parts: Vec<&[u8]> = word.as_bytes().split(|byte| *byte == b'\'').collect();
-    OsString::from_vec([b"'", &parts.join(&br"'\''"[..])[..], b"'"].concat())
+    OsString::from_vec(hearth_types::shell::quote_bytes(word.as_bytes()))
 }
 
 #[cfg(test)]

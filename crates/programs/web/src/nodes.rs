@@ -2,7 +2,8 @@
 
 use crate::diagram::cluster_diagram;
 use crate::html::{Html, tone_class};
-use hearth_api::{NodeState, NodeView, RunState, Status, UNREADY_PREFIX};
+use hearth_api::NodeFact;
+use hearth_api::{NodeState, NodeView, RunState, Status};
 use hearth_display::Tone;
 use hearth_display::clock::format_duration_ms;
 use hearth_display::labels::{link_label, node_label};
@@ -43,7 +44,7 @@ fn node_card(status: &Status, node: &NodeView) -> Html {
         html.raw("<p class=note>").text(reason).raw("</p>");
     }
 
-    for (_, reason) in status.prefixed_attributes(&node.name, UNREADY_PREFIX) {
+    for (_, reason) in status.node_facts(&node.name).filter(|(fact, _)| matches!(fact, NodeFact::Unready(_))) {
         html.raw("<p class=note>").text(reason).raw("</p>");
     }
 

@@ -7,6 +7,8 @@ use crate::requests::names::resolve_group;
 use crate::requests::{CommandGoal, CommandProposal, Requests};
 use hearth_api::{MaintenanceView, Reply};
 use hearth_cib::{ClusterState, Entry, MaintenanceRequest, MaintenanceSubject};
+use hearth_types::NodeFact;
+use hearth_types::shell::quote;
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId};
 use std::collections::BTreeSet;
 
@@ -23,7 +25,7 @@ pub(crate) struct MaintenanceCommand {
 fn end_maintenance_command(cluster: &Cluster, subject: &MaintenanceSubject) -> String {
     match subject {
         MaintenanceSubject::All => "`hearth maintenance off`".to_owned(),
-        named => format!("`hearth maintenance off {}`", cluster.maintenance_label(named)),
+        named => format!("`hearth maintenance off {}`", quote(cluster.maintenance_label(named))),
     }
 }
 
@@ -143,9 +145,7 @@ pub(crate) fn move_remedy(cluster: &Cluster, others: &BTreeSet<NodeName>) -> Str
     }
 
     let is_settling = |node: &NodeName| {
-        cluster
-            .cluster_state()
-            .is_some_and(|state| state.attribute(node, hearth_scheduler::SETTLING_ATTRIBUTE).is_some())
+        cluster.cluster_state().is_some_and(|state| state.fact(node, NodeFact::LinkSettling).is_some())
     };
     if others.iter().any(is_settling) {
         return "wait until the link has been stable, which takes at most 5 minutes".to_owned();

@@ -26,6 +26,7 @@ use crate::requests::{CommandGoal, CommandProposal, Requests};
 use hearth_api::{GroupSelector, Reply};
 use hearth_cib::{ClearSubject, ClusterState, Entry, RequestKind, RequestLabel};
 use hearth_scheduler::LiveView;
+use hearth_types::shell::quote;
 use hearth_types::{GroupId, GroupSpec, NodeName};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -177,7 +178,9 @@ impl MoveRefusal {
     fn to_reply(&self, cluster: &Cluster) -> Reply {
         let help = match &self.help {
             MoveRemedy::IneligibleNodes(nodes) => move_remedy(cluster, nodes),
-            MoveRemedy::ClearMove(group) => format!("`hearth clear {group}` ends that move; or move {group} itself"),
+            MoveRemedy::ClearMove(group) => {
+                format!("`hearth clear {word}` ends that move; or move {group} itself", word = quote(&group))
+            }
         };
         refused(self.reason.clone(), Some(&help), false)
     }

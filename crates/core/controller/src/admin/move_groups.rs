@@ -7,6 +7,7 @@ use crate::effects::refused;
 use crate::requests::names::resolve_name;
 use hearth_api::Reply;
 use hearth_cib::ClusterState;
+use hearth_types::shell::quote;
 use hearth_types::{GroupId, NodeName};
 
 /// Resolves the arguments: the named group, or all groups on `from`, and the destination if there is one. A destination
@@ -49,7 +50,7 @@ pub(crate) fn resolve_move(
 
     let (label, group) = (cluster.config().group_label(&group.id), group.id.clone());
     let Some(current) = node_of(&group) else {
-        let help = format!("`hearth why {label}` shows the reason");
+        let help = format!("`hearth why {word}` shows the reason", word = quote(&label));
         let cause =
             if state.is_in_transit(&group) { "is already stopping or moving" } else { "is not running on any node" };
         return Err(refused(format!("{label} {cause}"), Some(&help), false));

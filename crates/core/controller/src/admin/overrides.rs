@@ -8,9 +8,11 @@ use crate::effects::refused;
 use crate::requests::names::{NameTarget, resolve_name};
 use crate::requests::overrides::is_resource_changing;
 use crate::requests::{CommandGoal, CommandProposal, Requests};
-use crate::resources::addressing::{AnycastStatus, anycast_attribute};
+use crate::resources::addressing::AnycastStatus;
 use hearth_api::{Reply, ResourceAction};
 use hearth_cib::{ClusterState, DrainGuard, Entry, Override};
+use hearth_types::NodeFact;
+use hearth_types::shell::quote;
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -110,7 +112,7 @@ fn guarded_groups<'a>(
 /// Returns an anycast address that `node` is serving, and that no other node will keep serving.
 fn last_anycast_instance(cluster: &Cluster, state: &ClusterState, node: &NodeName) -> Option<IpAddr> {
     let serves = |ip, node: &NodeName| {
-        state.attribute(node, &anycast_attribute(ip)).and_then(AnycastStatus::decode) == Some(AnycastStatus::Serving)
+        state.fact(node, NodeFact::Anycast(ip)).and_then(AnycastStatus::decode) == Some(AnycastStatus::Serving)
             && (node == cluster.local() || cluster.is_live_member(state, node))
             && !state.overrides.standby.contains_key(node)
     };
@@ -158,7 +160,10 @@ pub(crate) fn resource_command(
         ResourceAction::Start => {
             check_startable(cluster, state, &members, name)?;
             if names(true).is_empty() {
-                return nothing_to_do(&format!("{name} is not disabled; `hearth why {name}` explains its state"));
+                return nothing_to_do(&format!(
+                    "{name} is not disabled; `hearth why {word}` explains its state",
+                    word = quote(&name)
+                ));
             }
             let single = members.first().filter(|(_, spec)| !spec.is_cloned()).map(|(group, _)| group.id.clone());
             Ok(OverrideCommand {
@@ -176,7 +181,7 @@ pub(crate) fn resource_command(
             if ids.is_empty() {
                 return Err(refused(
                     format!("{name} is not running"),
-                    Some(&format!("`hearth why {name}` shows the reason")),
+                    Some(&format!("`hearth why {word}` shows the reason", word = quote(&name))),
                     false,
                 ));
             }
@@ -196,7 +201,11 @@ fn check_restartable(cluster: &Cluster, state: &ClusterState, ids: &[ResourceId]
     let policy = &cluster.failure_policy();
     if let Some((id, node)) = flags.find(|(id, node)| state.blocking_failure(policy, id, node).is_some()) {
         let reason = format!("{id} has failed on {node}, and its `on_fail` response prevents a restart");
-        return Err(refused(reason, Some(&format!("fix the cause, then run `hearth clear {id}`")), false));
+        return Err(refused(
+            reason,
+            Some(&format!("fix the cause, then run `hearth clear {word}`", word = quote(&id))),
+            false,
+        ));
     }
     Ok(())
 }
@@ -211,7 +220,7 @@ fn check_startable(
     let Some((group, first)) = members.first() else { return Ok(()) };
     let unit = group.configured_name();
     if cluster.rules().is_disabled(unit) {
-        let help = format!("run `hearth configure role {unit} Started`");
+        let help = format!("run `hearth configure role {word} Started`", word = quote(&unit));
         return Err(refused(format!("{name} is stopped by resources.crm"), Some(&help), false));
     }
 
@@ -219,7 +228,11 @@ fn check_startable(
     match earlier.find(|member| state.overrides.disabled_by(member).is_some()).map(ResourceSpec::primitive) {
         Some(other) => {
             let reason = format!("{name} needs {other}, which is disabled");
-            Err(refused(reason, Some(&format!("first run `hearth resource start {other}`")), false))
+            Err(refused(
+                reason,
+                Some(&format!("first run `hearth resource start {word}`", word = quote(&other))),
+                false,
+            ))
         }
         None => Ok(()),
     }

@@ -5,15 +5,17 @@
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::refused;
-use hearth_api::{Reply, UNREADY_PREFIX};
+use hearth_api::Reply;
 use hearth_cib::{ClusterState, Entry};
 use hearth_forecast::{Risk, readiness_risk};
 use hearth_types::GroupId;
+use hearth_types::NodeFact;
 
 /// Checks the nodes that the groups would get from `entry`, which moves `groups`.
 pub(super) fn check_destinations(dc: &Dc, cluster: &Cluster, entry: &Entry, groups: &[GroupId]) -> Result<(), Reply> {
-    let has_failed_test =
-        |state: &&ClusterState| state.attributes.iter().any(|(_, name, _)| name.starts_with(UNREADY_PREFIX));
+    let has_failed_test = |state: &&ClusterState| {
+        state.attributes.iter().any(|(_, name, _)| matches!(NodeFact::parse(name), Some(NodeFact::Unready(_))))
+    };
     let Some(state) = cluster.cluster_state().filter(has_failed_test) else { return Ok(()) };
     let mut next = state.clone();
     // The caller reports a rejection.

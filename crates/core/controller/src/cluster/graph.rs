@@ -6,6 +6,7 @@ use hearth_cib::{ClusterState, Entry, MaintenanceSubject};
 use hearth_crm::AgreedGraph;
 use hearth_model::graph::{Graph, Management};
 use hearth_model::{CompiledModel, Rules};
+use hearth_types::shell::quote;
 use hearth_types::{FailurePolicy, GroupSpec, MultipleActive};
 
 impl Cluster {
@@ -107,7 +108,10 @@ impl Cluster {
             match graph.management(member) {
                 Management::Managed => {
                     let duplicates = state.overrides.duplicates_of(&member.id, MultipleActive::Block)?;
-                    let remedy = format!("run `hearth clear {name}`, which stops the instances that are not assigned");
+                    let remedy = format!(
+                        "run `hearth clear {word}`, which stops the instances that are not assigned",
+                        word = quote(&name)
+                    );
                     Some(UnmanagedReason {
                         cause: format!("{name} {}", duplicates.describe_finding()),
                         remedy,

@@ -12,7 +12,9 @@ use hearth_cib::{
     AttributeChange, Entry, FenceConfirmation, MaintenanceRequest, MaintenanceSubject, Override, Rejection, ReportKind,
     RequestLabel,
 };
+use hearth_types::NodeFact;
 use hearth_types::fence::reset::decode_reset_time;
+use hearth_types::shell::quote;
 use hearth_types::{GroupId, NodeName, OpAction, PermitKind, ResourceId, Timestamp};
 use std::collections::BTreeSet;
 
@@ -138,7 +140,8 @@ fn report_batch(cx: &mut Context<'_>, entries: &[Entry]) {
 
 fn report_readiness(cx: &mut Context<'_>, node: &NodeName, changes: &[AttributeChange]) {
     for AttributeChange { name, value, .. } in changes {
-        let Some(group) = name.strip_prefix(hearth_api::UNREADY_PREFIX).map(GroupId::from) else { continue };
+        let Some(NodeFact::Unready(group)) = NodeFact::parse(name) else { continue };
+        let group = GroupId::from(group);
         let label = cx.cluster.config().group_label(&group);
         let (severity, name, text) = match value {
             Some(reason) => {
@@ -220,9 +223,15 @@ fn report_connectivity(
 ) {
     let text = match (unservable.first(), unservable.len()) {
         _ if *node == *cx.cluster.local() => return,
-        (Some(first), 1) => format!("{node} reports that it cannot run {first}; see `hearth why {first}`."),
+        (Some(first), 1) => {
+            format!("{node} reports that it cannot run {first}; see `hearth why {word}`.", word = quote(&first))
+        }
         (Some(first), count) => {
-            format!("{node} reports that it cannot run {first} and {} more; see `hearth why {first}`.", count - 1)
+            format!(
+                "{node} reports that it cannot run {first} and {} more; see `hearth why {word}`.",
+                count - 1,
+                word = quote(&first)
+            )
         }
         (None, _) if reached < total => format!("{node} reaches {reached} of {total} ping nodes."),
         (None, _) => return,

@@ -13,6 +13,8 @@ use crate::dc::failure_expiry::has_expiring_failure;
 use crate::effects::alert::AlertKind;
 use hearth_cib::{ClearSubject, ClusterState, Entry, MAX_ATTRIBUTE_BYTES, ResourceState};
 use hearth_scheduler::reason::Condition;
+use hearth_types::NodeFact;
+use hearth_types::shell::quote;
 use hearth_types::{GroupSpec, MembershipGeneration, NodeName, OpAction, PermitKind, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,8 +22,6 @@ use std::time::Duration;
 
 /// The period over which the losses of a node are counted to detect flapping.
 const FLAP_WINDOW: Duration = Duration::from_secs(3600);
-/// The attribute in which the DC publishes the quarantined nodes and the numbers of their losses, as in `b:4 c:3`.
-pub(crate) const QUARANTINES_ATTRIBUTE: &str = "quarantines";
 
 /// The number of losses within the window at which a node is quarantined.
 const QUARANTINE_THRESHOLD: usize = 3;
@@ -166,7 +166,8 @@ impl FlapDamping {
             let count = if *count == 1 { "once".to_owned() } else { format!("{count} times") };
             format!(
                 "{resource} keeps failing on {node} ({count} after an automatic retry), so the delay before \
-                 each retry is increasing. Fix the cause, then run `hearth clear {resource}` to reset the delay."
+                 each retry is increasing. Fix the cause, then run `hearth clear {word}` to reset the delay.",
+                word = quote(&resource)
             )
         };
         self.recurrences.iter().filter(is_still_failing).map(text).collect()
@@ -226,11 +227,11 @@ impl Dc {
     /// Returns the quarantined nodes with the number of their recent losses.
     ///
     /// Only the DC's count has an effect, and another node may have missed losses while it was down. The other nodes
-    /// therefore read [`QUARANTINES_ATTRIBUTE`], so that the status is the same everywhere.
+    /// therefore read [`NodeFact::Quarantines`], so that the status is the same everywhere.
     fn quarantines(&self, cluster: &Cluster) -> BTreeMap<NodeName, usize> {
         let other_dc = cluster.replica().dc().filter(|dc| dc != cluster.local());
         if let Some((dc, state)) = other_dc.zip(cluster.cluster_state()) {
-            let entries = state.attribute(&dc, QUARANTINES_ATTRIBUTE).unwrap_or_default().split(' ');
+            let entries = state.fact(&dc, NodeFact::Quarantines).unwrap_or_default().split(' ');
             let pairs = entries.filter_map(|entry| entry.rsplit_once(':'));
             return pairs.filter_map(|(node, count)| Some((NodeName::new(node), count.parse().ok()?))).collect();
         }
@@ -242,7 +243,7 @@ impl Dc {
         self.flap_damping.losses.keys().filter_map(with_count).collect()
     }
 
-    /// Returns this node's value of [`QUARANTINES_ATTRIBUTE`], or `None` if it is not the DC or no node is quarantined.
+    /// Returns this node's value of [`NodeFact::Quarantines`], or `None` if it is not the DC or no node is quarantined.
     pub(crate) fn quarantines_attribute(&self, cluster: &Cluster) -> Option<String> {
         if !cluster.is_dc() {
             return None;

@@ -15,6 +15,7 @@ use crate::requests::Requests;
 use crate::{Output, Severity};
 use hearth_cib::ClusterState;
 use hearth_scheduler::{ComputedPlacement, IncrementalPlanner, LiveView};
+use hearth_types::shell::quote;
 use hearth_types::{GroupId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -229,7 +230,8 @@ impl Dc {
             if let Some(group) = self.planning.throttle.count_entry(self.planning.input_at, &action.entry) {
                 let text = format!(
                     "The placement of {group} keeps changing, so further changes are delayed by up to a second. Look for a \
-                     check or an attribute that flaps; `hearth why {group}` shows the latest reason."
+                     check or an attribute that flaps; `hearth why {word}` shows the latest reason.",
+                    word = quote(&group)
                 );
                 fx.events.note(self.planning.input_at, Severity::Warning, "planning-throttled", group, text);
             }

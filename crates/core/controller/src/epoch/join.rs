@@ -243,6 +243,7 @@ impl EpochState {
                         format!("Split-brain: {from} reports that both nodes may have served for up to {ms} ms.");
                     cx.fx.events.record_cause(now, Severity::Error, "two-owners-possible", from, text.clone());
                     let overlap = Duration::from_millis(ms);
+                    (self.split_overlap, self.overlap_reported_at) = (Some(overlap), now);
                     alert_locally(&mut cx.fx.alerts, cx.cluster, now, AlertKind::SplitHealed { overlap }, from, text);
                 }
                 self.join_requests.insert(from.clone(), join);

@@ -27,7 +27,7 @@ mod split_brain;
 pub(crate) mod survivor;
 mod takeover;
 pub(crate) mod voters;
-mod waiting;
+pub(crate) mod waiting;
 
 use crate::agreement::retries::RetryTimers;
 use crate::epoch::address_probe::AddressProbe;
@@ -83,7 +83,7 @@ pub(crate) struct EpochState {
     unrecorded_split: Option<(Entry, Timestamp)>,
     /// The epochs whose voters have lost their state, in a cluster of three or more.
     lost_epochs: LostEpochs,
-    /// The overlap of the last split-brain that this node lost: the time for which resources may have run on both
+    /// The overlap of the last split-brain of this node: the time for which resources may have run on both
     /// sides. The status shows it.
     split_overlap: Option<Duration>,
     /// The time at which `overlap` was reported.

@@ -79,7 +79,7 @@ impl EpochState {
                 let is_deferred = fencing.is_deferred_by_maintenance(cx.cluster, requests, &peer);
                 let reason = fencing.start_fencing(cx.cluster, requests, lease, now, &peer);
                 self.wait_condition =
-                    Some(WaitCondition { includes_remedy: !is_deferred, ..WaitCondition::new(reason) });
+                    Some(if is_deferred { WaitCondition::new(reason) } else { WaitCondition::with_remedy(reason) });
             }
             (TakeoverDecision::Fence, None) => {}
             (TakeoverDecision::Permit { evidence, kind, blocked_resources }, Some(peer)) => {

@@ -18,24 +18,33 @@ pub(crate) struct WaitCondition {
     pub reason: String,
     /// The time at which this node may stop waiting without any other event.
     pub until: Option<Timestamp>,
-    /// True if the explanation says what to do if the peer is off.
-    pub includes_remedy: bool,
-    /// True if the cause is that the peer's packets are being rejected.
-    pub packets_rejected: bool,
+    pub kind: WaitKind,
+}
+
+/// What can end a wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum WaitKind {
+    /// A timeout, or the return of the peer.
+    Peer,
+    /// The step that the explanation names.
+    Operator,
+    /// The repair of whatever makes this node reject the peer's packets.
+    RejectedPackets,
 }
 
 impl WaitCondition {
     pub(super) fn new(reason: String) -> WaitCondition {
-        WaitCondition { reason, until: None, includes_remedy: false, packets_rejected: false }
+        WaitCondition { reason, until: None, kind: WaitKind::Peer }
     }
 
     /// Creates a wait condition whose explanation already tells the operator what to do.
     pub(super) fn with_remedy(reason: String) -> WaitCondition {
-        WaitCondition { includes_remedy: true, ..WaitCondition::new(reason) }
+        WaitCondition { kind: WaitKind::Operator, ..WaitCondition::new(reason) }
     }
 
     pub(super) fn for_sign_of_life(sign: IndirectSignOfLife) -> WaitCondition {
-        WaitCondition { packets_rejected: sign.is_refused, ..WaitCondition::with_remedy(sign.text) }
+        let kind = if sign.is_refused { WaitKind::RejectedPackets } else { WaitKind::Operator };
+        WaitCondition { kind, ..WaitCondition::new(sign.text) }
     }
 
     /// Explains why this node does not take over from `peer`. `None` where the status reports the cause elsewhere.
@@ -205,8 +214,11 @@ impl EpochState {
     /// an empty string if the duration is unknown.
     pub(crate) fn describe_time_left(&self, now: Timestamp) -> String {
         // A wait that needs an operator, for example because packets are rejected, is prolonged again and again.
-        let until =
-            self.wait_condition.as_ref().filter(|waiting| !waiting.includes_remedy).and_then(|waiting| waiting.until);
+        let until = self
+            .wait_condition
+            .as_ref()
+            .filter(|waiting| waiting.kind == WaitKind::Peer)
+            .and_then(|waiting| waiting.until);
         let remaining = until.map_or(Duration::ZERO, |until| until.since(now));
         if remaining.is_zero() {
             String::new()

@@ -67,7 +67,7 @@ impl Fencing {
         self.device_checks.get(&device)?.last_result.as_ref().map(|(_, result)| result)
     }
 
-    /// Returns the value of the forecast's [`hearth_forecast::CANNOT_FENCE_ATTRIBUTE`] finding, or `None` if every node
+    /// Returns the value of the forecast's [`hearth_types::NodeFact::CannotFence`] finding, or `None` if every node
     /// can be fenced. A node cannot be fenced if each of its fencing levels has a device that failed its last check.
     pub(crate) fn unfenceable_nodes(&self, cluster: &Cluster) -> Option<String> {
         let fails = |device: &usize| self.last_check(*device).is_some_and(Result::is_err);

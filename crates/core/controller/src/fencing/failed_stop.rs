@@ -8,6 +8,7 @@ use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::requests::Requests;
 use hearth_cib::{ClusterState, Entry, MemberState, ResourceState};
+use hearth_types::shell::quote;
 use hearth_types::{GroupSpec, MembershipGeneration, NodeName, OnFail, OpAction, PermitKind, ResourceId, Timestamp};
 
 /// Returns the first resource on `node` that has a failed stop or a fatal failure, and cannot be released by lease
@@ -127,7 +128,10 @@ impl Fencing {
         let progress = self.describe_progress(cluster, cluster.last_wake_at(), node);
         let progress = if progress.is_empty() { progress } else { format!(" ({progress})") };
         let reason = describe_stop_fence(cluster, state, node)?;
-        Some(format!("{reason}{progress}, unless you stop {id} there by hand and run `hearth clear {id}`"))
+        Some(format!(
+            "{reason}{progress}, unless you stop {id} there by hand and run `hearth clear {word}`",
+            word = quote(&id)
+        ))
     }
 
     /// Schedules a fence of `node` after `deadtime`, so that its other resources can stop cleanly. Returns true if this

@@ -6,14 +6,12 @@ use crate::lease::Lease;
 use crate::resources::Resources;
 use hearth_cib::ClusterState;
 use hearth_fencer::{FenceTimeSlots, TimeSlotInputs};
+use hearth_types::NodeFact;
 use hearth_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// The attribute of a node that yields the first turn to a peer whose probes arrive. Its value is [`CLAIM`] if the node can also
-/// tell whether its own network works, and therefore goes before a peer that runs more resources.
-pub(crate) const TURN_ATTRIBUTE: &str = "fence-turn";
 const CLAIM: &str = "first";
 
 /// The time after the last contact, in percent of `deadtime`, from which the first node must have listened for probes.
@@ -60,7 +58,7 @@ pub(crate) fn probing_begins_at(cluster: &Cluster) -> Option<Timestamp> {
     Some(cluster.members().silent_since(&peer) + settings.timing.deadtime * 3 / 10)
 }
 
-/// Returns the value of [`TURN_ATTRIBUTE`], or `None` unless this node is one of a fenced pair.
+/// Returns the value of [`NodeFact::FenceTurn`], or `None` unless this node is one of a fenced pair.
 pub(crate) fn turn_attribute(cluster: &Cluster) -> Option<String> {
     let settings = &cluster.config().cluster;
     let has_claim = || cluster.knows_third_machine() && !settings.fencing.prefers_owner;
@@ -82,7 +80,7 @@ struct TurnOrder {
 /// those of a healthy one are not.
 fn turn_order(state: Option<&ClusterState>, local: &NodeName, peer: &NodeName) -> TurnOrder {
     let weight = |node| state.map_or(0, |state| state.resources_active_on(node).count());
-    let attribute = |node| state?.attribute(node, TURN_ATTRIBUTE);
+    let attribute = |node| state?.fact(node, NodeFact::FenceTurn);
     let (owner, backup) = if (weight(local), peer) > (weight(peer), local) { (local, peer) } else { (peer, local) };
     let can_borrow = attribute(local).and(attribute(peer)).is_some();
     let first = if can_borrow && attribute(backup) == Some(CLAIM) { backup } else { owner };

@@ -2,19 +2,18 @@
 
 use crate::admin::shutdown::{finish_shutdown, notify_peer_of_leave, request_leave};
 use crate::admin::stop_all::broadcast_stop;
-use crate::dc::flap_damping::QUARANTINES_ATTRIBUTE;
 use crate::epoch::resign::{peer_can_continue_alone, send_resignation, should_stop_for_peer};
 use crate::fencing::right::FencingRight;
-use crate::fencing::turns::{TURN_ATTRIBUTE, turn_attribute};
+use crate::fencing::turns::turn_attribute;
 use crate::node::Node;
-use crate::report::addressing::{LOCAL_SETTINGS_ATTRIBUTE, local_settings};
+use crate::report::addressing::local_settings;
 use crate::resources::adoption::advance_adoption;
 use crate::resources::{executor_policy, log_executor_event};
-use crate::verifier::RELOADING_ATTRIBUTE;
 use crate::{Output, Severity};
 use hearth_cib::{Entry, ReportKind};
 use hearth_config::HeartbeatPath;
 use hearth_executor::{AddressChange, ExecutorInput, ExecutorOutput, OutgoingReport, Permissions};
+use hearth_types::NodeFact;
 use hearth_types::{OpAction, OpResult, ResourceId, Timestamp};
 
 impl Node {
@@ -110,30 +109,27 @@ impl Node {
 
         self.resources.publish_blocked_starts(cluster, state, now);
         self.resources.publish_readiness(cluster, state, now);
-        let cannot_lock = self.lease.disk_lock().has_error().then(|| "yes".to_owned());
         // Publish the loss of carrier only if a serial line or a disk can still reach the peer. With only network
         // paths, the peer could not learn of it, and the write would only delay the stops on this node.
         let is_non_network =
             |path: &HeartbeatPath| matches!(path, HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. });
         let has_non_network_path = || cluster.config().cluster.heartbeat_paths.iter().any(is_non_network);
-        let no_carrier = (self.lease.is_cut_off(cluster) && has_non_network_path()).then(|| "yes".to_owned());
         let is_reloading = state.versions.verification.is_some() && self.resources.executor().is_reloading();
 
-        let attributes = self.resources.attributes_mut();
-        attributes.set_local_attribute(cluster, now, RELOADING_ATTRIBUTE, is_reloading.then(|| "yes".to_owned()));
-        attributes.set_local_attribute(cluster, now, QUARANTINES_ATTRIBUTE, self.dc.quarantines_attribute(cluster));
-        attributes.set_local_attribute(cluster, now, hearth_forecast::NO_CARRIER_ATTRIBUTE, no_carrier);
-        let is_settling = cluster.connectivity().is_only_settling(now).then(|| "yes".to_owned());
-        attributes.set_local_attribute(cluster, now, hearth_scheduler::SETTLING_ATTRIBUTE, is_settling);
-        attributes.set_local_attribute(
-            cluster,
-            now,
-            hearth_forecast::CANNOT_FENCE_ATTRIBUTE,
-            self.fencing.unfenceable_nodes(cluster),
-        );
-        attributes.set_local_attribute(cluster, now, TURN_ATTRIBUTE, turn_attribute(cluster));
-        attributes.set_local_attribute(cluster, now, hearth_forecast::CANNOT_LOCK_ATTRIBUTE, cannot_lock);
-        attributes.set_local_attribute(cluster, now, LOCAL_SETTINGS_ATTRIBUTE, local_settings(cluster, state));
+        let flag = |is_set: bool| is_set.then(|| "yes".to_owned());
+        let facts = [
+            (NodeFact::Reloading, flag(is_reloading)),
+            (NodeFact::Quarantines, self.dc.quarantines_attribute(cluster)),
+            (NodeFact::NoCarrier, flag(self.lease.is_cut_off(cluster) && has_non_network_path())),
+            (NodeFact::LinkSettling, flag(cluster.connectivity().is_only_settling(now))),
+            (NodeFact::CannotFence, self.fencing.unfenceable_nodes(cluster)),
+            (NodeFact::FenceTurn, turn_attribute(cluster)),
+            (NodeFact::CannotLockDisk, flag(self.lease.disk_lock().has_error())),
+            (NodeFact::LocalSettings, local_settings(cluster, state)),
+        ];
+        for (fact, value) in facts {
+            self.resources.attributes_mut().set_local_attribute(cluster, now, &fact.name(), value);
+        }
     }
 
     /// Prepares the executor for `state`, whose assignments alone do not show what will be stopped.

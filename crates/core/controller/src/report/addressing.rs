@@ -2,17 +2,14 @@
 
 use crate::cluster::Cluster;
 use crate::report::summary::{Headline, join_names};
-use crate::resources::addressing::{AnycastStatus, anycast_attribute, probe_port_attribute};
+use crate::resources::addressing::AnycastStatus;
 use hearth_api::{AttributeScope, GroupHealth, GroupView, Health, RunState, Status};
 use hearth_cib::ClusterState;
 use hearth_config::ProviderConfig;
-use hearth_scheduler::{ProviderStatus, provider_attribute};
+use hearth_scheduler::ProviderStatus;
+use hearth_types::NodeFact;
 use hearth_types::NodeName;
 use std::net::IpAddr;
-
-/// The node attribute with which nodes compare their hooks, providers, probe ports and anycast addresses. Its name is
-/// stored in the cluster state and must not change.
-pub(crate) const LOCAL_SETTINGS_ATTRIBUTE: &str = "local-settings";
 
 /// Returns the digest of this node's local settings, which it publishes as a node attribute. Returns `None` for a witness.
 pub(crate) fn local_settings(cluster: &Cluster, state: &ClusterState) -> Option<String> {
@@ -55,7 +52,7 @@ pub(super) fn review_addresses(cluster: &Cluster, status: &mut Status) -> Vec<Ad
 
     for (id, provider) in &addressing.providers {
         if let Some((index, owner)) = running(&|group| group.resources.iter().any(|member| member == id.as_str())) {
-            let value = node_attribute(status, owner, &provider_attribute(provider.address.ip));
+            let value = node_attribute(status, owner, &NodeFact::Provider(provider.address.ip).name().into_owned());
             unreachable.extend(provider_routing_finding(provider, owner, value).map(|finding| (index, finding)));
         }
         findings.extend(provider_errors(status, provider.address.ip));
@@ -63,7 +60,7 @@ pub(super) fn review_addresses(cluster: &Cluster, status: &mut Status) -> Vec<Ad
 
     for (port, id) in &addressing.probes {
         let Some((index, owner)) = running(&|group| group.id == id.as_str()) else { continue };
-        if let Some(error) = node_attribute(status, owner, &probe_port_attribute(*port)) {
+        if let Some(error) = node_attribute(status, owner, &NodeFact::ProbePort(*port).name().into_owned()) {
             let text =
                 format!("The load balancer will not select {owner}: its probe port {port} cannot be opened: {error}.");
             unreachable.push((index, AddressFinding { health: Health::Failed, text }));
@@ -94,9 +91,8 @@ fn settings_mismatch_finding(cluster: &Cluster, status: &Status) -> Option<Addre
     let is_online = |node: &&NodeName| online_nodes(status).any(|name| name == node.as_str());
     let mut nodes = state.node_order.iter().filter(reports).filter(is_online);
     let first = nodes.next()?;
-    let other = nodes.find(|node| {
-        state.attribute(node, LOCAL_SETTINGS_ATTRIBUTE) != state.attribute(first, LOCAL_SETTINGS_ATTRIBUTE)
-    })?;
+    let other =
+        nodes.find(|node| state.fact(node, NodeFact::LocalSettings) != state.fact(first, NodeFact::LocalSettings))?;
 
     let text = format!(
         "{first} and {other} have loaded different hooks, `ready::` tests, providers, probe ports or anycast addresses, so a failover may not \
@@ -130,7 +126,7 @@ fn provider_routing_finding(provider: &ProviderConfig, owner: &str, value: Optio
 }
 
 fn provider_errors(status: &Status, ip: IpAddr) -> Vec<AddressFinding> {
-    let name = provider_attribute(ip);
+    let name = NodeFact::Provider(ip).name().into_owned();
     let finding = |node| {
         let (reported, error) = ProviderStatus::decode(node_attribute(status, node, &name)?)?;
         if reported == ProviderStatus::Missed {
@@ -156,7 +152,7 @@ fn provider_errors(status: &Status, ip: IpAddr) -> Vec<AddressFinding> {
 }
 
 fn anycast_finding(status: &Status, ip: IpAddr) -> AddressFinding {
-    let name = anycast_attribute(ip);
+    let name = NodeFact::Anycast(ip).name().into_owned();
     let reported = |node: &str| node_attribute(status, node, &name).and_then(AnycastStatus::decode);
     let serving: Vec<&str> =
         online_nodes(status).filter(|node| reported(node) == Some(AnycastStatus::Serving)).collect();

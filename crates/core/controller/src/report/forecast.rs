@@ -76,7 +76,8 @@ pub(super) fn describe_first_risk(state: &ClusterState, status: &Status, forecas
         .filter(|(.., risk)| is_fault(risk))
         .min_by_key(|candidate| *candidate.2 == Risk::Constraints)?;
     let (label, view) = (status.groups[index].label(), loss.to_status_view(state, &state.model.groups[index]));
-    let lacks_backup = |risk: &Risk| matches!(risk, Risk::StandbyObstacle { .. } | Risk::Unscored { .. });
+    let lacks_backup =
+        |risk: &Risk| matches!(risk, Risk::StandbyObstacle { .. } | Risk::Isolated { .. } | Risk::Unscored { .. });
     if !lacks_backup(risk) {
         return Some(view.describe_for_group(label));
     }

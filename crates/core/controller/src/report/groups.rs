@@ -16,18 +16,19 @@ use hearth_cib::{Assignment, ClusterState, MemberState, ResourceState};
 use hearth_executor::LocalState;
 use hearth_scheduler::{Demand, GroupPlacement, Plan};
 use hearth_types::output::summarize_failure;
+use hearth_types::shell::quote;
 use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
 
 /// The reason why a group is not running.
 struct StopReason {
     text: String,
-    /// True if the text already says what an operator can do.
-    includes_remedy: bool,
+    /// True if the cause lasts until a step that the text names.
+    awaits_operator: bool,
 }
 
 impl StopReason {
     fn without_remedy(text: &str) -> StopReason {
-        StopReason { text: text.to_owned(), includes_remedy: false }
+        StopReason { text: text.to_owned(), awaits_operator: false }
     }
 }
 
@@ -300,7 +301,7 @@ impl ReportContext<'_> {
     fn isolation_reason(&self) -> Option<StopReason> {
         let (cause, suspects) =
             self.lease.is_isolated().then(|| crate::lease::isolation::describe_isolation(self.cluster))?;
-        Some(StopReason { text: format!("no {cause}; check {suspects}"), includes_remedy: true })
+        Some(StopReason { text: format!("no {cause}; check {suspects}"), awaits_operator: true })
     }
 
     pub(super) fn explain_group(
@@ -397,7 +398,7 @@ impl ReportContext<'_> {
 /// Returns the reason why the planner cannot place a group, if there is one.
 fn planner_stop_reason(placement: Option<&GroupPlacement>) -> Option<StopReason> {
     let placement = placement?;
-    Some(StopReason { text: placement.blocked.clone()?, includes_remedy: placement.includes_remedy })
+    Some(StopReason { text: placement.blocked.clone()?, awaits_operator: placement.awaits_operator })
 }
 
 /// Returns why a group is not running although the planner reports no blocker. A silent owner, a failure on the owner
@@ -425,7 +426,7 @@ fn fallback_stop_reason(
         (RunState::Stopped, Some(_), _) if !cluster.has_quorum() => cluster.describe_missing_peers(),
         _ => placement_reason(assignment, placement),
     };
-    StopReason { text, includes_remedy: placement.is_some_and(|placement| placement.includes_remedy) }
+    StopReason { text, awaits_operator: placement.is_some_and(|placement| placement.awaits_operator) }
 }
 
 /// Returns why a group is on its current node, or on none. While the group is about to move, the plan describes the
@@ -449,10 +450,14 @@ fn add_manual_remedy(
     state: &RunState,
     stop_reason: StopReason,
 ) -> String {
-    let StopReason { text, includes_remedy } = stop_reason;
+    let StopReason { text, awaits_operator } = stop_reason;
     for id in group.resources.iter().map(|member| &member.id) {
         if let Some(duplicates) = cluster_state.overrides.duplicates_of(id, hearth_types::MultipleActive::StopOnly) {
-            return format!("{id} {}; check its data, then run `hearth clear {id}`", duplicates.describe_finding());
+            return format!(
+                "{id} {}; check its data, then run `hearth clear {word}`",
+                duplicates.describe_finding(),
+                word = quote(&id)
+            );
         }
     }
 
@@ -492,7 +497,7 @@ fn add_manual_remedy(
 
     match (state, failed(OpAction::Stop, 1)) {
         (RunState::Blocked | RunState::Stopping | RunState::Stopped, Some((id, node))) => {
-            return format!("{text}. Stop {id} on {node} yourself, then run `hearth clear {id}`");
+            return format!("{text}. Stop {id} on {node} yourself, then run `hearth clear {word}`", word = quote(&id));
         }
         (RunState::Failed | RunState::Stopped | RunState::Blocked, _) => {}
         _ => return text,
@@ -500,8 +505,8 @@ fn add_manual_remedy(
     match failed(OpAction::Start, 1).or_else(|| failed(OpAction::Monitor, hearth_scheduler::DEFAULT_FAILURE_THRESHOLD))
     {
         // The reason already has a remedy if the failure policy waits for an operator.
-        Some(_) if includes_remedy => text,
-        Some((id, _)) => format!("{text}. Fix {id}, then run `hearth clear {id}`"),
+        Some(_) if awaits_operator => text,
+        Some((id, _)) => format!("{text}. Fix {id}, then run `hearth clear {word}`", word = quote(&id)),
         None => text,
     }
 }

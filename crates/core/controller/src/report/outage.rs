@@ -161,7 +161,8 @@ impl ReportContext<'_> {
         }
 
         let reason = epoch.wait_reason().unwrap_or("a failover needs a majority of the nodes");
-        let has_remedy = epoch.wait_condition().is_some_and(|waiting| waiting.includes_remedy);
+        let has_remedy =
+            epoch.wait_condition().is_some_and(|waiting| waiting.kind != crate::epoch::waiting::WaitKind::Peer);
         // If this node's own cables are at fault, advice about the other node would mislead.
         let remedy = if has_remedy || self.lease.is_isolated() {
             String::new()

@@ -113,8 +113,11 @@ impl ReportContext<'_> {
         });
 
         // A node whose packets are refused counts as offline, so the refusal comes before any advice about that node.
-        let is_explained =
-            headline.explains_wait && self.epoch.wait_condition().is_some_and(|waiting| waiting.packets_rejected);
+        let is_explained = headline.explains_wait
+            && self
+                .epoch
+                .wait_condition()
+                .is_some_and(|waiting| waiting.kind == crate::epoch::waiting::WaitKind::RejectedPackets);
         if let Some(refusal) = self.cluster.describe_any_refused_peer(now).filter(|_| !is_explained) {
             headline.details.insert(0, format!("{refusal}."));
         }

@@ -8,6 +8,7 @@ use crate::requests::{CommandGoal, PendingCommand, is_request_applied};
 use hearth_api::Reply;
 use hearth_cib::{ClusterState, RequestId, ResourceState};
 use hearth_scheduler::LiveView;
+use hearth_types::shell::quote;
 use hearth_types::{GroupId, Index, NodeName, ResourceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -112,7 +113,10 @@ impl GroupOutcomes {
             let group = cluster.config().group_label(group);
             (!targets.any(|alternative| alternative.could_run)).then(|| Reply::Failed {
                 reason: format!("{group} was not moved and stays on {node}: {}", obstacles.join("; ")),
-                help: Some(format!("it will move when a node can run it; `hearth clear {group}` cancels the move")),
+                help: Some(format!(
+                    "it will move when a node can run it; `hearth clear {word}` cancels the move",
+                    word = quote(&group)
+                )),
             })
         })
     }
@@ -192,7 +196,10 @@ pub(crate) fn command_outcome(
     if let Some((group, reason)) = outcomes.first_failure() {
         let group = cluster.config().group_label(group);
         let text = format!("{group} was not moved: {reason}");
-        return Some(Reply::Failed { reason: text, help: Some(format!("see `hearth why {group}`")) });
+        return Some(Reply::Failed {
+            reason: text,
+            help: Some(format!("see `hearth why {word}`", word = quote(&group))),
+        });
     }
 
     if !outcomes.moving.is_empty() && outcomes.is_stall_check_due(state, now) {

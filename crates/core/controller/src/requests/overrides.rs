@@ -6,6 +6,7 @@ use hearth_api::Reply;
 use hearth_cib::{ClusterState, Failure, MemberState, Override};
 use hearth_scheduler::{LiveView, Plan};
 use hearth_types::output::summarize_failure;
+use hearth_types::shell::quote;
 use hearth_types::{GroupId, GroupSpec, Index, NodeName, OpAction, ResourceId, ResourceSpec};
 
 /// The most groups that a reply names as not running.
@@ -157,7 +158,10 @@ pub(super) fn override_outcome(
         _ => unfinished.or_else(|| down.first().copied()).map(|group| (group, explain(group)))?,
     };
     let effect = if undo_reason.is_some() { "was undone" } else { "remains in effect" };
-    Some(Reply::Failed { reason, help: Some(format!("the command {effect}; see `hearth why {}`", label(group))) })
+    Some(Reply::Failed {
+        reason,
+        help: Some(format!("the command {effect}; see `hearth why {}`", quote(label(group)))),
+    })
 }
 
 /// Returns why one of these groups is down, if a fault is the cause or if all nodes are now drained.

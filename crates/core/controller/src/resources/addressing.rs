@@ -11,7 +11,8 @@ use crate::context::Context;
 use crate::{Output, Severity};
 use hearth_cib::{ClearSubject, ClusterState, MemberState, ResourceState};
 use hearth_executor::LocalState;
-use hearth_scheduler::{ProviderStatus, is_provider_overdue, provider_attribute};
+use hearth_scheduler::{ProviderStatus, is_provider_overdue};
+use hearth_types::NodeFact;
 use hearth_types::output::{shorten_text, to_single_line};
 use hearth_types::{GroupId, GroupSpec, Incarnation, OpAction, ResourceId};
 use serde::{Deserialize, Serialize};
@@ -136,11 +137,6 @@ pub enum AddressReport {
     },
 }
 
-/// Returns the name of the node attribute that holds the error of a probe port.
-pub(crate) fn probe_port_attribute(port: u16) -> String {
-    format!("probe::{port}")
-}
-
 /// Whether a node serves an anycast address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AnycastStatus<'a> {
@@ -152,7 +148,7 @@ pub(crate) enum AnycastStatus<'a> {
 }
 
 impl AnycastStatus<'_> {
-    /// Decodes the value of an [`anycast_attribute`]. Returns `None` for an unknown status.
+    /// Decodes the value of an [`NodeFact::Anycast`]. Returns `None` for an unknown status.
     pub(crate) fn decode(value: &str) -> Option<AnycastStatus<'_>> {
         match value {
             "yes" => Some(AnycastStatus::Serving),
@@ -161,7 +157,7 @@ impl AnycastStatus<'_> {
         }
     }
 
-    /// Returns the value of an [`anycast_attribute`]. It is a stored format.
+    /// Returns the value of an [`NodeFact::Anycast`]. It is a stored format.
     fn encode(self) -> String {
         match self {
             AnycastStatus::Serving => "yes".to_owned(),
@@ -169,11 +165,6 @@ impl AnycastStatus<'_> {
             AnycastStatus::Failed(reason) => format!("no: {reason}"),
         }
     }
-}
-
-/// Returns the name of the node attribute that holds the [`AnycastStatus`] of an address.
-pub(crate) fn anycast_attribute(ip: IpAddr) -> String {
-    format!("anycast::{ip}")
 }
 
 fn shorten_reason(reason: &str) -> String {
@@ -339,7 +330,7 @@ impl Resources {
                 return;
             }
             AddressReport::Provider { ip, state } => {
-                let name = provider_attribute(ip);
+                let name = NodeFact::Provider(ip).name().into_owned();
                 let change = provider_change(ip, &state, self.address_attributes.get(&name).and_then(Option::as_deref));
                 (name, change)
             }
@@ -347,10 +338,10 @@ impl Resources {
                 let value = error.as_deref().map(shorten_reason);
                 let text = |error| format!("The probe port {port} cannot be opened: {error}. Retrying.");
                 let event = value.as_ref().map(|error| (Severity::Error, "probe-port-failed", text(error)));
-                (probe_port_attribute(port), AttributeUpdate { value, event })
+                (NodeFact::ProbePort(port).name().into_owned(), AttributeUpdate { value, event })
             }
             AddressReport::Anycast { ip, reason, is_failure } => {
-                (anycast_attribute(ip), anycast_change(ip, reason, is_failure))
+                (NodeFact::Anycast(ip).name().into_owned(), anycast_change(ip, reason, is_failure))
             }
         };
 
@@ -378,7 +369,9 @@ impl Resources {
                     cluster.config().resources.resource(id).is_some_and(|found| found.0.id == *group)
                 }
             };
-            if let Some(value) = self.address_attributes.get_mut(&provider_attribute(provider.address.ip)) {
+            if let Some(value) =
+                self.address_attributes.get_mut(&NodeFact::Provider(provider.address.ip).name().into_owned())
+            {
                 value.take_if(|value| {
                     is_subject && matches!(ProviderStatus::decode(value), Some((ProviderStatus::Missed, _)))
                 });
@@ -418,10 +411,13 @@ impl Resources {
         self.update_overdue_addresses(cx);
 
         let addressing = &cluster.config().addressing;
-        let providers = addressing.providers.values().map(|provider| provider_attribute(provider.address.ip));
-        let others = addressing.probes.keys().map(|port| probe_port_attribute(*port));
-        let names: BTreeSet<String> =
-            providers.chain(others).chain(addressing.anycast_addresses().map(anycast_attribute)).collect();
+        let providers =
+            addressing.providers.values().map(|provider| NodeFact::Provider(provider.address.ip).name().into_owned());
+        let others = addressing.probes.keys().map(|port| NodeFact::ProbePort(*port).name().into_owned());
+        let names: BTreeSet<String> = providers
+            .chain(others)
+            .chain(addressing.anycast_addresses().map(|ip| NodeFact::Anycast(ip).name().into_owned()))
+            .collect();
         // Keep the stored report even if it is not configured, because a report may arrive before the reloaded
         // configuration that it belongs to.
         for (name, value) in &self.address_attributes {

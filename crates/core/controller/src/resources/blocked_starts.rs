@@ -3,16 +3,13 @@
 
 use super::Resources;
 use crate::cluster::Cluster;
-use hearth_cib::{BROKEN_SCRIPT_PREFIX, ClusterState};
+use hearth_cib::ClusterState;
+use hearth_types::NodeFact;
 use hearth_types::output::shorten_text;
 use hearth_types::{GroupSpec, ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The prefix of the node attribute that marks a group's start as blocked. The attribute's value is the cause.
-const START_BLOCKED_PREFIX: &str = "start-blocked::";
-/// The prefix of the node attribute that describes a delayed start or stop in a group.
-const DELAYED_PREFIX: &str = "delayed::";
 /// How long a start must be held up before it counts as blocked. Shorter waits are part of an ordinary failover.
 const START_BLOCKED_DELAY: Duration = Duration::from_secs(3);
 /// The most groups that one node publishes, because the cluster state holds only a few thousand attributes.
@@ -22,13 +19,13 @@ const MAX_CAUSE_CHARS: usize = 240;
 
 /// Returns why the owner of a group cannot start it.
 pub(crate) fn start_blocker<'a>(state: &'a ClusterState, group: &GroupSpec) -> Option<&'a str> {
-    state.attribute(&state.assignments.get(&group.id)?.node, &format!("{START_BLOCKED_PREFIX}{}", group.id))
+    state.fact(&state.assignments.get(&group.id)?.node, NodeFact::StartBlocked(group.id.as_str()))
 }
 
 /// Returns the description of a start or stop in the group that has outlasted its timeout, or whose check is failing.
 pub(crate) fn delayed_operation<'a>(state: &'a ClusterState, group: &GroupSpec) -> Option<&'a str> {
-    let name = format!("{DELAYED_PREFIX}{}", group.id);
-    state.node_order.iter().filter(|node| state.is_admitted(node)).find_map(|node| state.attribute(node, &name))
+    let fact = NodeFact::Delayed(group.id.as_str());
+    state.node_order.iter().filter(|node| state.is_admitted(node)).find_map(|node| state.fact(node, fact))
 }
 
 impl Resources {
@@ -57,7 +54,10 @@ impl Resources {
     pub(crate) fn publish_blocked_starts(&mut self, cluster: &Cluster, state: &ClusterState, now: Timestamp) {
         self.blocked_since.retain(|id, _| state.spec(id).is_some());
         let stored = state.attributes.transient_names(cluster.local()).filter(|name| {
-            [START_BLOCKED_PREFIX, DELAYED_PREFIX, BROKEN_SCRIPT_PREFIX].iter().any(|it| name.starts_with(it))
+            matches!(
+                NodeFact::parse(name),
+                Some(NodeFact::StartBlocked(_) | NodeFact::Delayed(_) | NodeFact::BrokenScript(_))
+            )
         });
         let mut values: BTreeMap<String, Option<String>> = stored.map(|name| (name.to_owned(), None)).collect();
 
@@ -68,16 +68,17 @@ impl Resources {
         blocked.sort_unstable();
         blocked.dedup_by_key(|((group, _), _)| *group);
         for ((group, _), cause) in blocked.into_iter().take(MAX_BLOCKED_GROUPS) {
-            let name = format!("{START_BLOCKED_PREFIX}{}", state.model.groups[group].id);
+            let name = NodeFact::StartBlocked(state.model.groups[group].id.as_str()).name().into();
             values.insert(name, Some(shorten_text(cause, MAX_CAUSE_CHARS)));
         }
 
         let delayed = self.wait_reasons.iter().filter(|(id, _)| self.executor.is_delayed(id));
-        let delayed = delayed.chain(&self.check_responses).take(MAX_BLOCKED_GROUPS).map(|it| (DELAYED_PREFIX, it));
-        let broken = self.executor.script_errors().iter().take(MAX_BLOCKED_GROUPS).map(|it| (BROKEN_SCRIPT_PREFIX, it));
-        for (prefix, (id, text)) in delayed.chain(broken) {
+        let delayed = delayed.chain(&self.check_responses).take(MAX_BLOCKED_GROUPS).map(|it| (false, it));
+        let broken = self.executor.script_errors().iter().take(MAX_BLOCKED_GROUPS).map(|it| (true, it));
+        for (is_broken, (id, text)) in delayed.chain(broken) {
             if let Some((group, _)) = state.model.resource(id) {
-                values.insert(format!("{prefix}{}", group.id), Some(shorten_text(text, MAX_CAUSE_CHARS)));
+                let fact = if is_broken { NodeFact::BrokenScript } else { NodeFact::Delayed }(group.id.as_str());
+                values.insert(fact.name().into(), Some(shorten_text(text, MAX_CAUSE_CHARS)));
             }
         }
 

@@ -4,9 +4,8 @@
 
 use super::Resources;
 use crate::cluster::Cluster;
-use hearth_api::{START_FAILED_PREFIX, UNREADY_PREFIX};
 use hearth_cib::{AttributeOwner, ClearSubject, ClusterState, Entry};
-use hearth_forecast::UNTESTED_ATTRIBUTE;
+use hearth_types::NodeFact;
 use hearth_types::output::{shorten_text, summarize_failure};
 use hearth_types::{GroupId, MembershipGeneration, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -26,6 +25,11 @@ pub(crate) struct LocalReadiness {
     is_untested: bool,
     /// The failed starts that the cluster state still counts, each with the membership generation of this node then.
     failed_starts: BTreeMap<ResourceId, MembershipGeneration>,
+}
+
+/// Returns the resource whose failed start an attribute records.
+fn failed_start(attribute: &str) -> Option<ResourceId> {
+    if let NodeFact::StartFailed(id) = NodeFact::parse(attribute)? { Some(id.into()) } else { None }
 }
 
 impl Resources {
@@ -59,7 +63,7 @@ impl Resources {
             })
         };
         for (owner, name, _) in state.attributes.iter() {
-            if name.strip_prefix(START_FAILED_PREFIX).is_some_and(|id| is_cleared(id.into())) {
+            if failed_start(name).is_some_and(is_cleared) {
                 self.attributes.set_attribute(state, now, owner.clone(), name, None);
             }
         }
@@ -70,16 +74,19 @@ impl Resources {
         let (Some(readiness), local) = (&mut self.readiness, cluster.local()) else { return };
         let shorten = |reason: &str| Some(shorten_text(reason, MAX_REASON_CHARS));
 
-        let stored = state.attributes.transient_names(local).filter(|name| name.starts_with(UNREADY_PREFIX));
+        let stored = state
+            .attributes
+            .transient_names(local)
+            .filter(|name| matches!(NodeFact::parse(name), Some(NodeFact::Unready(_))));
         let mut tests: BTreeMap<String, Option<String>> = stored.map(|name| (name.to_owned(), None)).collect();
         let failed = readiness.failed_tests.iter().take(MAX_ATTRIBUTES_PER_KIND);
-        tests.extend(failed.map(|(group, reason)| (format!("{UNREADY_PREFIX}{group}"), shorten(reason))));
-        tests.insert(UNTESTED_ATTRIBUTE.to_owned(), readiness.is_untested.then(|| "yes".to_owned()));
+        tests.extend(failed.map(|(group, reason)| (NodeFact::Unready(group.as_str()).name().into(), shorten(reason))));
+        tests.insert(NodeFact::Untested.name().into(), readiness.is_untested.then(|| "yes".to_owned()));
         tests.into_iter().for_each(|(name, value)| self.attributes.set_local_attribute(cluster, now, &name, value));
 
         let (owner, generation) = (AttributeOwner::Node(local.clone()), state.nodes[local].generation);
         let mut set = |id: &ResourceId, value| {
-            self.attributes.set_attribute(state, now, owner.clone(), &format!("{START_FAILED_PREFIX}{id}"), value);
+            self.attributes.set_attribute(state, now, owner.clone(), &NodeFact::StartFailed(id.as_str()).name(), value);
         };
         // A command, an edit or a revert ends a failure for good. A restart of the daemon repairs nothing.
         readiness.failed_starts.retain(|id, seen_in| {
@@ -97,12 +104,8 @@ impl Resources {
                 set(id, shorten(&summarize_failure(&failure.message)));
             }
         }
-        let remembered =
-            state.attributes.names_of(owner.clone()).filter_map(|name| name.strip_prefix(START_FAILED_PREFIX));
-        for id in remembered
-            .map(ResourceId::from)
-            .filter(|id| state.is_started(id, local) || state.model.resource(id).is_none())
-        {
+        let remembered = state.attributes.names_of(owner.clone()).filter_map(failed_start);
+        for id in remembered.filter(|id| state.is_started(id, local) || state.model.resource(id).is_none()) {
             set(&id, None);
         }
     }

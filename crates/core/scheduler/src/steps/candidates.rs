@@ -2,8 +2,9 @@
 
 use super::{NodeInfo, Planner};
 use crate::Cause;
+use crate::Obstacle;
 use crate::eligible::{Eligibility, NodeTier};
-use crate::obstacles::{Obstacle, obstacle_for_group};
+use crate::obstacle_search::obstacle_for_group;
 use alloc::vec::Vec;
 use hearth_types::{GroupSpec, NodeName};
 
@@ -22,7 +23,7 @@ pub(super) struct Candidate {
 impl Candidate {
     /// Returns true if the group could run there, but has failed there too often.
     fn has_soft_failure(&self) -> bool {
-        self.obstacle.as_ref().is_some_and(|obstacle| obstacle.eviction == Some(Cause::MonitorFailed))
+        self.obstacle.as_ref().is_some_and(|obstacle| obstacle.eviction() == Some(Cause::MonitorFailed))
     }
 }
 

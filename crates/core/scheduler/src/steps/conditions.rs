@@ -1,10 +1,12 @@
 //! Builds the reasons for a placement, and checks which of their conditions have ended since.
 
 use super::Planner;
-use crate::obstacles::{Obstacle, find_obstacle};
+use crate::Obstacle;
+use crate::obstacle_search::find_obstacle;
 use crate::reason::{Condition, ReasonClause, render_reason};
 use alloc::format;
 use alloc::string::String;
+use alloc::string::ToString;
 use core::fmt::Display;
 use hearth_cib::Entry;
 use hearth_model::Score;
@@ -75,7 +77,7 @@ impl Planner<'_> {
             Condition::Reaches => !self.reaches_more_ping_nodes(owner),
             _ => {
                 // Both sides are encoded with the current spelling, so this compares the condition and its detail.
-                let is_same = |obstacle: Obstacle| format!("{condition}{rest}").starts_with(&obstacle.text);
+                let is_same = |obstacle: Obstacle| format!("{condition}{rest}").starts_with(&obstacle.to_string());
                 !find_obstacle(&self.cluster_state, self.view, group, &node).is_some_and(is_same)
             }
         }

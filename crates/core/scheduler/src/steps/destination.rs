@@ -2,10 +2,10 @@
 
 use super::Planner;
 use crate::LiveView;
+use crate::Obstacle;
 use crate::management::management_mode;
 use crate::targets::facts::promotion_score;
 use crate::targets::{GroupTarget, predict_targets};
-use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_actions::{BlockerKind, Control, Instance, Phase};
 use hearth_cib::ClusterState;
@@ -32,8 +32,8 @@ pub enum DestinationBlocker {
     Held,
     /// This predecessor must be running first, and will not be.
     Predecessor(GroupId),
-    /// This node should run the group but has an obstacle. The text is phrased to follow the node's name.
-    Obstacle(NodeName, String),
+    /// This node should run the group but has an obstacle.
+    Obstacle(NodeName, Obstacle),
     /// The group is a promoted role, and the instance on this node has a negative promotion score or none.
     Unscored(NodeName),
     /// The group's constraints allow no node.
@@ -109,7 +109,7 @@ impl Planner<'_> {
         });
 
         let is_managed = management_mode(&self.cluster_state, self.view, group) == Management::Managed;
-        let must_wait = |node| self.obstacle_on_node(group, node).is_some_and(|obstacle| obstacle.eviction.is_none());
+        let must_wait = |node| self.obstacle_on_node(group, node).is_some_and(|obstacle| obstacle.eviction().is_none());
         if current.as_ref().is_some_and(|node| scored.is_none() || !is_managed || must_wait(node)) {
             return Destination { node: current, members: self.assigned_members(group), blocker: None };
         }
@@ -136,7 +136,7 @@ impl Planner<'_> {
         // because it does not prevent the failover.
         let obstacle = self.obstacle_on_node(group, &node).filter(|_| moves && !group.is_instance());
         Destination {
-            blocker: obstacle.map(|obstacle| DestinationBlocker::Obstacle(node.clone(), obstacle.text)),
+            blocker: obstacle.map(|obstacle| DestinationBlocker::Obstacle(node.clone(), obstacle)),
             node: Some(node),
             members,
         }
@@ -152,9 +152,9 @@ impl Planner<'_> {
         let last_loss = self.cluster_state.nodes.values().map(|node| node.lost_at_index).max();
         let is_newest_loss =
             |node: &NodeName| self.cluster_state.nodes.get(node).map(|info| info.lost_at_index) == last_loss;
-        let mut obstacles = obstacles.filter(|(node, obstacle)| !(obstacle.is_node_loss && is_newest_loss(node)));
+        let mut obstacles = obstacles.filter(|(node, obstacle)| !(obstacle.is_node_loss() && is_newest_loss(node)));
         if let Some((node, obstacle)) = obstacles.next() {
-            return DestinationBlocker::Obstacle(node, obstacle.text);
+            return DestinationBlocker::Obstacle(node, obstacle);
         }
 
         let name = group.resources[0].primitive();

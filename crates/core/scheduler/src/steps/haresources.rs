@@ -9,7 +9,6 @@ use super::messages::tier_change_reason;
 use super::{Planner, conditions};
 use crate::Cause;
 use crate::eligible::TierDeficit;
-use crate::obstacles::Obstacle;
 use crate::score::NodeRank;
 use crate::targets::{GroupTarget, permitted_members};
 use hearth_model::Score;
@@ -38,8 +37,8 @@ impl Planner<'_> {
             !matches!(tier.and_then(|best| owner.tier.deficit(best)), Some(TierDeficit::Pings { .. }))
         };
         let chosen = match owner.and_then(|owner| owner.obstacle.as_ref()) {
-            Some(Obstacle { eviction: None, .. }) => owner,
-            Some(Obstacle { is_immediate: false, .. }) => best.or(owner),
+            Some(obstacle) if obstacle.eviction().is_none() => owner,
+            Some(obstacle) if !obstacle.is_immediate() => best.or(owner),
             None if owner.is_some_and(has_enough_pings) && self.cluster_state.broken_script(&group.id).is_some() => {
                 owner
             }

@@ -6,6 +6,7 @@ use crate::Cause;
 use crate::targets::{GroupTarget, permitted_members};
 use alloc::format;
 use alloc::string::String;
+use alloc::string::ToString;
 use hearth_cib::{Entry, MemberState};
 use hearth_types::{GroupSpec, NodeName};
 
@@ -35,7 +36,8 @@ impl Planner<'_> {
 
         let mut nodes = self.cluster_state.nodes.iter().filter(|(name, node)| is_relevant(name, node.member));
         nodes.find_map(|(name, _)| {
-            let description = NodeObstacles::holding_failure(&self.cluster_state, self.view, group, name)?;
+            let description =
+                crate::obstacle_search::holding_failure(&self.cluster_state, self.view, group, name)?.to_string();
             Some(HoldingFailure { node: name.clone(), description })
         })
     }

@@ -4,12 +4,13 @@
 use super::messages::provisional_reason;
 use super::{Planner, StepError, wait_reason};
 use crate::Cause;
-use crate::obstacles::NodeObstacles;
+use crate::obstacle_search::NodeObstacles;
 use crate::targets::GroupTarget;
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::Entry;
 use hearth_model::graph::Action;
+use hearth_types::shell::quote;
 use hearth_types::{GroupSpec, NodeName, ResourceSpec};
 
 /// The number of a group's leading members that should be running now, with the reason for any limit.
@@ -97,7 +98,10 @@ impl Planner<'_> {
 
     fn disabled_reason(&self, member: &ResourceSpec) -> Option<String> {
         let (operator, name) = (self.cluster_state.overrides.disabled_by(member)?, member.primitive());
-        Some(format!("{name} was disabled by {operator}; `hearth resource start {name}` starts it"))
+        Some(format!(
+            "{name} was disabled by {operator}; `hearth resource start {word}` starts it",
+            word = quote(&name)
+        ))
     }
 
     /// Changes the group's member limit to match `extent`.

@@ -7,6 +7,7 @@ use crate::reason::{Condition, render_condition};
 use crate::targets::GroupTarget;
 use alloc::format;
 use alloc::string::String;
+use alloc::string::ToString;
 use alloc::vec::Vec;
 use hearth_model::graph::Management;
 use hearth_types::{GroupSpec, NodeName};
@@ -39,7 +40,7 @@ impl Planner<'_> {
         let passed_over = candidates.iter().take_while(|candidate| candidate.node != chosen.node);
         let omitted = passed_over.clone().count().saturating_sub(MAX_NAMED_NODES);
         let describe = |candidate: &Candidate| match (&candidate.obstacle, candidate.tier.deficit(chosen.tier)) {
-            (Some(obstacle), _) => conditions::obstacle_reason(&candidate.node, &obstacle.text),
+            (Some(obstacle), _) => conditions::obstacle_reason(&candidate.node, obstacle),
             (None, Some(TierDeficit::Quarantined)) => {
                 conditions::obstacle_reason(&candidate.node, self.quarantine_reason(&candidate.node))
             }
@@ -61,8 +62,8 @@ impl Planner<'_> {
 
         // After a failover, the fault matters most, even if the survivor is the preferred node.
         let lost = candidates.iter().find_map(|candidate| {
-            let loss = candidate.obstacle.as_ref().filter(|obstacle| obstacle.is_node_loss)?;
-            Some(conditions::obstacle_reason(&candidate.node, &loss.text))
+            let loss = candidate.obstacle.as_ref().filter(|obstacle| obstacle.is_node_loss())?;
+            Some(conditions::obstacle_reason(&candidate.node, loss))
         });
         let has_fault = |candidate: &&Candidate| match &candidate.obstacle {
             Some(obstacle) => obstacle.is_fault(),
@@ -86,7 +87,7 @@ impl Planner<'_> {
         }
         let others = self.nodes_with_obstacles(group).into_iter().filter(|candidate| candidate.node != *chosen);
         let faults = others.filter_map(|other| {
-            Some(conditions::obstacle_reason(&other.node, &other.obstacle.filter(|obstacle| obstacle.is_fault())?.text))
+            Some(conditions::obstacle_reason(&other.node, &other.obstacle.filter(|obstacle| obstacle.is_fault())?))
         });
         Some(faults.take(MAX_NAMED_NODES).collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
     }
@@ -116,7 +117,7 @@ impl Planner<'_> {
         rank: usize,
     ) -> String {
         if let Some(obstacle) = &candidate.obstacle {
-            return render_condition(&obstacle.text).into();
+            return render_condition(&obstacle.to_string()).into();
         }
 
         let precedes = |request: &str| format!("could run it, but {request} takes precedence");
@@ -194,7 +195,10 @@ impl Planner<'_> {
     pub(super) fn list_obstacles(&self, group: &GroupSpec) -> Option<String> {
         let candidates = self.nodes_with_obstacles(group);
         let describe = |candidate: &Candidate| {
-            Some(conditions::obstacle_reason(&candidate.node, render_condition(&candidate.obstacle.as_ref()?.text)))
+            Some(conditions::obstacle_reason(
+                &candidate.node,
+                render_condition(&candidate.obstacle.as_ref()?.to_string()),
+            ))
         };
         let mut descriptions: Vec<String> = candidates.iter().filter_map(describe).collect();
         if (1..candidates.len()).contains(&descriptions.len())
@@ -209,8 +213,8 @@ impl Planner<'_> {
 /// Returns why a group cannot move, if an obstacle keeps it on its `owner` or Hearth is not managing it.
 pub(super) fn hold_reason(owner: Option<&Candidate>, management: Management) -> Option<String> {
     let obstacle = owner.and_then(|owner| Some((&owner.node, owner.obstacle.as_ref()?)));
-    let cause = match (obstacle.filter(|(_, obstacle)| obstacle.eviction.is_none()), management) {
-        (Some((node, obstacle)), _) => format!("{node} {}", render_condition(&obstacle.text)),
+    let cause = match (obstacle.filter(|(_, obstacle)| obstacle.eviction().is_none()), management) {
+        (Some((node, obstacle)), _) => format!("{node} {}", render_condition(&obstacle.to_string())),
         (None, Management::Maintenance) => "the group is in maintenance".into(),
         (None, Management::Unmanaged) => "the group is unmanaged".into(),
         (None, Management::Managed) => return None,

@@ -25,7 +25,7 @@ use hearth_types::{GroupId, GroupSpec, MembershipGeneration, NodeName, ResourceI
 
 use crate::eligible::TierDeficit;
 use crate::management::{is_in_maintenance, management_mode};
-use crate::obstacles::{NodeObstacles, check_results};
+use crate::obstacle_search::{NodeObstacles, check_results};
 use crate::targets::{Demand, Targets, compute_targets, group_demands};
 use crate::{Alternative, Cause, GroupPlacement, LiveView, Plan, PlannedAction};
 use candidates::{Candidate, best_tier};
@@ -225,12 +225,12 @@ impl<'a> Planner<'a> {
             })
             .collect();
 
-        let has_remedy =
-            |candidate: &Candidate| candidate.obstacle.as_ref().is_some_and(|obstacle| obstacle.includes_remedy);
+        let is_held =
+            |candidate: &Candidate| candidate.obstacle.as_ref().is_some_and(|obstacle| obstacle.awaits_operator());
         // If a group is waiting on its owner, the message describes only that node.
-        let includes_remedy = match owner.filter(|_| blocked.is_some()) {
-            Some(owner) => has_remedy(owner),
-            None => candidates.iter().any(has_remedy),
+        let awaits_operator = match owner.filter(|_| blocked.is_some()) {
+            Some(owner) => is_held(owner),
+            None => candidates.iter().any(is_held),
         };
 
         let reason = self.render_reason(group, reason);
@@ -241,7 +241,7 @@ impl<'a> Planner<'a> {
             node,
             alternatives,
             blocked,
-            includes_remedy,
+            awaits_operator,
             demand,
             waits_for,
         }

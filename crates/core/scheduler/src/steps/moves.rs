@@ -2,7 +2,8 @@
 
 use super::{NodeChoice, Planner, StepError, conditions, wait_reason};
 use crate::Cause;
-use crate::obstacles::{NodeObstacles, Obstacle};
+use crate::Obstacle;
+use crate::obstacle_search::NodeObstacles;
 use crate::targets::{GroupTarget, permitted_members};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -65,7 +66,7 @@ impl Planner<'_> {
         let stop_blocker = self.pending_before_stop(group, current, kept);
         let is_permitted_part = kept == permitted_members(&self.cluster_state, group);
 
-        if let Some(Obstacle { eviction: None, text, .. }) = &obstacle {
+        if let Some(obstacle) = obstacle.as_ref().filter(|obstacle| obstacle.eviction().is_none()) {
             // The obstacle, such as missing heartbeats, does not prove that the node is down, so the group stays
             // assigned. An operator can still stop and start its members.
             let applies_overrides = is_permitted_part
@@ -76,7 +77,7 @@ impl Planner<'_> {
                     self.extend_assignment(group, current);
                 }
             }
-            return (self.assignment_reason(group), Some(format!("{current} {text}")));
+            return (self.assignment_reason(group), Some(format!("{current} {obstacle}")));
         }
 
         if let Some((staying, reason)) = stop_blocker {
@@ -85,8 +86,8 @@ impl Planner<'_> {
         }
 
         let describe_stranded = |obstacle: &Obstacle| match group.is_instance() {
-            true => conditions::obstacle_reason(current, &obstacle.text),
-            false => format!("{current} {}, and no other node can run it", obstacle.text),
+            true => conditions::obstacle_reason(current, obstacle),
+            false => format!("{current} {obstacle}, and no other node can run it"),
         };
         if let Some(extent) = extent {
             let rejection = wait_reason(self.set_member_limit(group, &extent));
@@ -100,7 +101,7 @@ impl Planner<'_> {
             return (self.assignment_reason(group), blocked.or_else(unmet));
         }
 
-        let cause = obstacle.as_ref().and_then(|obstacle| obstacle.eviction).unwrap_or(Cause::Wished);
+        let cause = obstacle.as_ref().and_then(|obstacle| obstacle.eviction()).unwrap_or(Cause::Wished);
         let migrates = target.allows_migration && self.lost_predecessor(group, current).is_none();
         let missing = match &target.node {
             Some(node) if node != current && migrates => None,
@@ -111,11 +112,9 @@ impl Planner<'_> {
         let (cause, reason) = match (&target.node, missing, &obstacle) {
             (Some(node), None, _) => {
                 let choice = match &obstacle {
-                    Some(obstacle) => NodeChoice {
-                        node: node.clone(),
-                        cause,
-                        reason: conditions::obstacle_reason(current, &obstacle.text),
-                    },
+                    Some(obstacle) => {
+                        NodeChoice { node: node.clone(), cause, reason: conditions::obstacle_reason(current, obstacle) }
+                    }
                     None => self.explain_choice(group, target, node, cause),
                 };
                 return match migrates && target.members > 0 {

@@ -2,8 +2,9 @@
 
 use super::Planner;
 use super::roles::removed_roles;
+use crate::Obstacle;
 use crate::management::management_mode;
-use crate::obstacles::{NodeObstacles, Obstacle, obstacle_for_group};
+use crate::obstacle_search::{NodeObstacles, obstacle_for_group};
 use crate::targets::{GroupTarget, PlacementContext, permitted_members};
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -100,7 +101,7 @@ impl Planner<'_> {
         let state = &self.cluster_state;
         let current = state.assignments.get(&group.id).map(|assignment| &assignment.node);
         let is_managed = management_mode(state, self.view, group) == Management::Managed;
-        let must_wait = |node| self.obstacle_on_node(group, node).is_some_and(|obstacle| obstacle.eviction.is_none());
+        let must_wait = |node| self.obstacle_on_node(group, node).is_some_and(|obstacle| obstacle.eviction().is_none());
         let is_in_transit = state.migration_of(&group.id).is_some_and(|migration| migration.is_in_progress());
         let is_pinned = !is_managed || is_in_transit || current.is_some_and(must_wait);
 

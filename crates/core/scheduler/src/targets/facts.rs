@@ -2,8 +2,9 @@
 
 use super::restriction::TierRestriction;
 use crate::LiveView;
+use crate::Obstacle;
 use crate::management::management_mode;
-use crate::obstacles::{NodeObstacles, Obstacle, obstacle_for_group, provider_obstacle, unmet_check};
+use crate::obstacle_search::{NodeObstacles, obstacle_for_group, provider_obstacle, unmet_check};
 use crate::score::{Occupancy, ScoringEngine, UnitPlacement};
 use alloc::string::ToString;
 use alloc::vec;
@@ -300,7 +301,7 @@ impl<'a> PlacementContext<'a> {
             let (mut last_resorts, mut has_better) = (Vec::new(), false);
             for (node_index, node) in state.node_order.iter().enumerate() {
                 match unmet_check(state, view, group, node) {
-                    Some(unmet) if unmet.eviction.is_none() && position.nodes.contains(&node_index) => {}
+                    Some(unmet) if unmet.eviction().is_none() && position.nodes.contains(&node_index) => {}
                     Some(_) => engine.ban_resource(&unit.members[0].id.text, node_index),
                     None if has_providers && provider_obstacle(state, view, group, node).is_some() => {
                         last_resorts.push(node_index)
@@ -322,13 +323,13 @@ impl<'a> PlacementContext<'a> {
             match obstacle {
                 None => engine.set_online(node_index),
                 // The groups on this node wait until the obstacle has gone.
-                Some(obstacle) if obstacle.eviction.is_none() => engine.freeze_node(node_index),
+                Some(obstacle) if obstacle.eviction().is_none() => engine.freeze_node(node_index),
                 Some(_) => {}
             }
 
             let (state, node) = (self.cluster_state, &self.cluster_state.node_order[node_index]);
             suspends_balancing |= match state.is_admitted(node) {
-                true => obstacle.as_ref().is_some_and(|obstacle| obstacle.eviction.is_none()),
+                true => obstacle.as_ref().is_some_and(|obstacle| obstacle.eviction().is_none()),
                 false => awaits_fence(state, node),
             };
         }

@@ -205,7 +205,7 @@ impl PlacementContext<'_> {
         }
 
         let obstacles = self.node_wide_obstacles();
-        let can_keep = |index: &usize| obstacles[*index].as_ref().is_none_or(|obstacle| obstacle.eviction.is_none());
+        let can_keep = |index: &usize| obstacles[*index].as_ref().is_none_or(|obstacle| obstacle.eviction().is_none());
         let restrict = |subjects: Vec<TierSubject>| {
             let occupied = subjects.iter().flat_map(|subject| {
                 let position = &self.positions[subject.unit];

@@ -3,12 +3,10 @@
 use crate::connection::{query, reply_error};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
-use hearth_api::{
-    FileOperation, FileResult, GroupReadiness, GroupView, NodeView, Reply, Request, START_FAILED_PREFIX, Status,
-    TestResult,
-};
+use hearth_api::{FileOperation, FileResult, GroupReadiness, GroupView, NodeView, Reply, Request, Status, TestResult};
 use hearth_display::clock::format_duration_ms;
 use hearth_display::{OutputStyle, Page, Tone};
+use hearth_types::NodeFact;
 use serde_json::json;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -79,7 +77,8 @@ fn test_node(socket: &Path, node: &NodeView) -> Result<Result<Vec<GroupReadiness
 
 /// Marks the tests of the resources whose last start on the node has failed. A real start outranks any test.
 fn add_failed_starts(status: &Status, node: &NodeView, result: &mut GroupReadiness) {
-    for (resource, reason) in status.prefixed_attributes(&node.name, START_FAILED_PREFIX) {
+    for (fact, reason) in status.node_facts(&node.name) {
+        let NodeFact::StartFailed(resource) = fact else { continue };
         for test in result.tests.iter_mut().filter(|test| test.subject == resource && test.result != TestResult::Failed)
         {
             test.result = TestResult::Failed;

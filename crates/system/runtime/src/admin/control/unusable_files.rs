@@ -17,7 +17,7 @@ fn attribute_value(effect: UnusableFiles) -> &'static str {
 }
 
 fn published_value<'a>(status: &'a Status, node: &'a str) -> Option<&'a str> {
-    status.prefixed_attributes(node, ATTRIBUTE).find(|(rest, _)| rest.is_empty()).map(|(_, value)| value)
+    status.node_facts(node).find(|(fact, _)| fact.name() == ATTRIBUTE).map(|(_, value)| value)
 }
 
 impl ControlClients {

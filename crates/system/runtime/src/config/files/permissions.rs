@@ -55,9 +55,7 @@ pub(super) fn find_errors(scripts: &Scripts, used: &BTreeSet<PathBuf>) -> Vec<(S
 
 /// Returns a path as one word of a shell command.
 fn quote(path: &Path) -> String {
-    let text = path.display().to_string();
-    let is_plain = text.chars().all(|character| character.is_alphanumeric() || "/._-+@:".contains(character));
-    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    hearth_types::shell::quote(path.display())
 }
 
 /// Returns the parameter files of the fence devices in `ha_cf`.

@@ -1,76 +1,19 @@
-//! Determines whether a node can run a group, and describes the obstacle if it cannot.
+//! Determines whether a node can run a group, and finds the obstacle if it cannot.
 
-use alloc::format;
-use alloc::string::String;
 use hearth_cib::{ClusterState, Failure, MemberState};
 use hearth_model::graph::NodeCheck;
-use hearth_types::{FailureScope, GroupSpec, NodeName, OnFail, OpAction, ResourceKind, ResourceSpec};
+use hearth_types::NodeFact;
+use hearth_types::{FailureScope, GroupSpec, NodeName, OnFail, OpAction, ResourceId, ResourceKind, ResourceSpec};
 
 use crate::reason::Condition;
-use crate::{Cause, LiveView, foreign_address, provider};
+use crate::{FailureEffect, LiveView, Obstacle, foreign_address, provider};
 
 /// The number of monitor failures on a node after which another node is tried. Until then, the resource is restarted in
 /// place.
 pub const DEFAULT_FAILURE_THRESHOLD: u32 = 3;
 
-/// The attribute of a node whose links have all returned after flapping, but do not count as stable yet.
-pub const SETTLING_ATTRIBUTE: &str = "link-settling";
-
-/// Why a node cannot run a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Obstacle {
-    /// The description, phrased to follow the node's name.
-    pub text: String,
-    /// The cause for which a group on this node should move if another node can run it. `None` means that the group
-    /// stays and waits.
-    pub eviction: Option<Cause>,
-    /// True if the group must leave even if no other node can run it.
-    pub is_immediate: bool,
-    /// True if the node is lost. After a failover, this is the obstacle to report.
-    pub is_node_loss: bool,
-    /// True if the text tells the operator what to do.
-    pub includes_remedy: bool,
-}
-
-impl Obstacle {
-    /// Returns true if the configuration excludes the node, as opposed to a fault or a command.
-    pub(crate) fn is_due_to_config(&self) -> bool {
-        self.eviction == Some(Cause::Witness)
-    }
-
-    /// Returns true for a fault that drives a group away, as opposed to a command or a passing state.
-    pub(crate) fn is_fault(&self) -> bool {
-        self.is_node_loss
-            || matches!(self.eviction, Some(Cause::Carrier | Cause::StartFailed | Cause::MonitorFailed | Cause::Wished))
-    }
-
-    fn with_remedy(self) -> Obstacle {
-        Obstacle { includes_remedy: true, ..self }
-    }
-}
-
-fn waiting_obstacle(text: impl Into<String>) -> Option<Obstacle> {
-    Some(Obstacle {
-        text: text.into(),
-        eviction: None,
-        is_immediate: false,
-        is_node_loss: false,
-        includes_remedy: false,
-    })
-}
-
-fn evicting_obstacle(cause: Cause, text: String) -> Option<Obstacle> {
-    Some(Obstacle { text, eviction: Some(cause), is_immediate: false, is_node_loss: false, includes_remedy: false })
-}
-
-fn immediate_obstacle(cause: Cause, text: impl Into<String>) -> Option<Obstacle> {
-    Some(Obstacle {
-        text: text.into(),
-        eviction: Some(cause),
-        is_immediate: true,
-        is_node_loss: false,
-        includes_remedy: false,
-    })
+fn failure_obstacle(id: &ResourceId, effect: FailureEffect, failure: &Failure) -> Option<Obstacle> {
+    Some(Obstacle::Failure(id.clone(), effect, failure.message.clone()))
 }
 
 /// The obstacles of a node that apply to all groups. They are evaluated once, because there may be thousands of groups.
@@ -87,15 +30,14 @@ pub(crate) struct NodeObstacles {
 impl NodeObstacles {
     pub(crate) fn evaluate(state: &ClusterState, view: &LiveView, name: &NodeName) -> NodeObstacles {
         let permanent = match state.nodes.get(name) {
-            None => waiting_obstacle(Condition::NotConfigured),
-            Some(_) if state.model.is_witness(name) => immediate_obstacle(Cause::Witness, Condition::Witness),
+            None => Some(Obstacle::State(Condition::NotConfigured)),
+            Some(_) if state.model.is_witness(name) => Some(Obstacle::State(Condition::Witness)),
             Some(_) => None,
         };
-        let soft = standby_failure(state, view, name).and_then(|text| evicting_obstacle(Cause::MonitorFailed, text));
         NodeObstacles {
             permanent,
             temporary: temporary_obstacle(state, view, name),
-            soft: soft.map(Obstacle::with_remedy),
+            soft: standby_failure(state, view, name),
         }
     }
 
@@ -106,18 +48,7 @@ impl NodeObstacles {
 
     /// Returns true if the node can start and stop resources now, even if it should give them up.
     pub(crate) fn can_run_operations(&self) -> bool {
-        self.temporary.as_ref().is_none_or(|obstacle| obstacle.eviction.is_some())
-    }
-
-    /// Describes a failure of the group on this node that waits for an operator, regardless of the node's other
-    /// obstacles.
-    pub(crate) fn holding_failure(
-        state: &ClusterState,
-        view: &LiveView,
-        group: &GroupSpec,
-        name: &NodeName,
-    ) -> Option<String> {
-        holding_failure(state, view, group, name)
+        self.temporary.as_ref().is_none_or(|obstacle| obstacle.eviction().is_some())
     }
 }
 
@@ -129,7 +60,7 @@ pub(crate) fn find_obstacle(
     group: &GroupSpec,
     name: &NodeName,
 ) -> Option<Obstacle> {
-    let quarantine = || waiting_obstacle(view.quarantined.get(name)?.as_str());
+    let quarantine = || view.quarantined.get(name).cloned().map(Obstacle::Quarantined);
     obstacle_for_group(&NodeObstacles::evaluate(state, view, name), state, view, group, name).or_else(quarantine)
 }
 
@@ -147,7 +78,7 @@ pub(crate) fn obstacle_for_group(
 
     let ends_list = |named: &NodeName| named.is_nobody() && !state.nodes.contains_key(named);
     if !group.preferred_nodes.contains(name) && group.preferred_nodes.iter().any(ends_list) {
-        return immediate_obstacle(Cause::Witness, Condition::NotAllowed);
+        return Some(Obstacle::State(Condition::NotAllowed));
     }
 
     if general.temporary.is_some() {
@@ -155,7 +86,7 @@ pub(crate) fn obstacle_for_group(
     }
     let is_owner = || state.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *name);
     if view.fence_targets.contains(name) && !is_owner() {
-        return waiting_obstacle(Condition::FenceTarget);
+        return Some(Obstacle::State(Condition::FenceTarget));
     }
     unmet_check(state, view, group, name)
         .or_else(|| group_obstacle(state, view, group, name))
@@ -175,10 +106,7 @@ pub(crate) fn provider_obstacle(
         return None;
     }
     let mut addresses = state.overrides.enabled_members(group).iter().filter_map(ResourceSpec::address);
-    evicting_obstacle(
-        Cause::MonitorFailed,
-        addresses.find_map(|address| provider::provider_drawback(state, view, name, address.ip))?,
-    )
+    addresses.find_map(|address| provider::provider_drawback(state, view, name, address.ip)).map(Obstacle::Provider)
 }
 
 /// Returns the results of a group's required or preferred checks on a node, each with the name of the check.
@@ -206,9 +134,9 @@ pub(crate) fn unmet_check(
     match find(Some(false)) {
         Some(check) => {
             let reason = state.attribute(name, check).and_then(NodeCheck::failure_reason).unwrap_or_default();
-            immediate_obstacle(Cause::Wished, Condition::CheckFails.with_detail(check) + &failure_suffix(reason))
+            Some(Obstacle::CheckFails(check.into(), reason.into()))
         }
-        None => waiting_obstacle(Condition::CheckPending.with_detail(find(None)?) + " yet"),
+        None => Some(Obstacle::CheckPending(find(None)?.into())),
     }
 }
 
@@ -217,37 +145,35 @@ fn temporary_obstacle(state: &ClusterState, view: &LiveView, name: &NodeName) ->
     let node = state.nodes.get(name)?;
     if node.member != MemberState::Admitted {
         return match node.member {
-            MemberState::Lost => {
-                waiting_obstacle(Condition::Down).map(|obstacle| Obstacle { is_node_loss: true, ..obstacle })
-            }
-            MemberState::Left => waiting_obstacle(Condition::ShutDown),
-            _ => waiting_obstacle(Condition::NotJoined),
+            MemberState::Lost => Some(Obstacle::State(Condition::Down)),
+            MemberState::Left => Some(Obstacle::State(Condition::ShutDown)),
+            _ => Some(Obstacle::State(Condition::NotJoined)),
         };
     }
 
     if let Some(unclean) = &node.unclean {
-        return waiting_obstacle(Condition::Unclean.with_detail(&unclean.reason));
+        return Some(Obstacle::Unclean(unclean.reason.clone()));
     }
     if !view.alive.contains(name) {
-        return waiting_obstacle(Condition::Silent);
+        return Some(Obstacle::State(Condition::Silent));
     }
 
     // The node's groups stay, because their stop could not be confirmed.
     if view.without_disk.contains(name) {
-        return waiting_obstacle(Condition::CannotWrite);
+        return Some(Obstacle::State(Condition::CannotWrite));
     }
 
     if view.leaving.contains(name) {
-        return immediate_obstacle(Cause::Leaving, Condition::ShuttingDown);
+        return Some(Obstacle::State(Condition::ShuttingDown));
     }
     if state.maintenance.nodes.contains_key(name) || crate::management::is_in_maintenance(state, view, name) {
-        return waiting_obstacle(Condition::Maintenance);
+        return Some(Obstacle::State(Condition::Maintenance));
     }
     if !node.has_probed {
-        return waiting_obstacle(Condition::Probing);
+        return Some(Obstacle::State(Condition::Probing));
     }
     if state.overrides.standby.contains_key(name) {
-        return immediate_obstacle(Cause::Standby, Condition::Standby);
+        return Some(Obstacle::State(Condition::Standby));
     }
     None
 }
@@ -259,10 +185,9 @@ fn group_obstacle(state: &ClusterState, view: &LiveView, group: &GroupSpec, name
         return None;
     }
 
-    if let Some(text) =
-        holding_failure(state, view, group, name).or_else(|| stopped_by_demotion(state, view, group, name))
-    {
-        return waiting_obstacle(text).map(Obstacle::with_remedy);
+    let held = holding_failure(state, view, group, name).or_else(|| stopped_by_demotion(state, view, group, name));
+    if held.is_some() {
+        return held;
     }
 
     // Keep the group here until the node is fenced, because a move would clear the failure that requires the fence.
@@ -271,14 +196,14 @@ fn group_obstacle(state: &ClusterState, view: &LiveView, group: &GroupSpec, name
             && state.has_fatal_failure(&view.model.failure_policy, &member.id, name)
     };
     if let Some(member) = group.resources.iter().find(awaits_fence) {
-        return waiting_obstacle(format!("could not start {}, and will be fenced for that (on_fail fence)", member.id));
+        return Some(Obstacle::Failure(member.id.clone(), FailureEffect::AwaitsFence, Default::default()));
     }
 
     let members = state.overrides.enabled_members(group);
     if let Some(text) =
         members.iter().find_map(|member| foreign_address::address_conflict(state, view, &member.id, name))
     {
-        return evicting_obstacle(Cause::Carrier, text).map(Obstacle::with_remedy);
+        return Some(Obstacle::AddressConflict(text));
     }
 
     let failed = |action| {
@@ -289,21 +214,17 @@ fn group_obstacle(state: &ClusterState, view: &LiveView, group: &GroupSpec, name
         state.is_banned_by_failed_start(&view.model.failure_policy, &member.id, name)
     };
     if let Some((member, failure)) = failed(OpAction::Start).find(bans) {
-        return evicting_obstacle(
-            Cause::StartFailed,
-            format!("could not start {}{}", member.id, failure_suffix(&failure.message)),
-        );
+        return failure_obstacle(&member.id, FailureEffect::Start, failure);
     }
 
     let mut unservable = members.iter().filter(|member| node.unservable_resources.contains(&member.id));
     if let Some(member) = unservable.clone().find(|member| member.address().is_some()) {
-        let is_settling = state.attribute(name, SETTLING_ATTRIBUTE).is_some();
-        let condition = if is_settling { Condition::UnstableLink } else { Condition::NoLink };
-        return evicting_obstacle(Cause::Carrier, condition.with_detail(&member.id));
+        let is_settling = state.fact(name, NodeFact::LinkSettling).is_some();
+        return Some(if is_settling { Obstacle::UnstableLink } else { Obstacle::NoLink }(member.id.clone()));
     }
     // A resource that is already running there keeps running.
     if let Some(member) = unservable.next() {
-        return waiting_obstacle(Condition::LacksAgent.with_detail(&member.agent));
+        return Some(Obstacle::LacksAgent(member.agent.clone()));
     }
 
     // The remaining obstacles only make another node better. The group could still run here.
@@ -312,23 +233,14 @@ fn group_obstacle(state: &ClusterState, view: &LiveView, group: &GroupSpec, name
             && view.model.failure_policy.on_fail(&member.id) != OnFail::Ignore
     };
     if let Some((member, failure)) = failed(OpAction::Monitor).find(is_hard) {
-        let text = format!(
-            "reported a failure of {} that a restart cannot fix{}",
-            member.id,
-            failure_suffix(&failure.message)
-        );
-        return evicting_obstacle(Cause::MonitorFailed, text);
+        return failure_obstacle(&member.id, FailureEffect::Permanent, failure);
     }
 
     let exceeds_threshold = |(member, failure): &(&ResourceSpec, &Failure)| {
         failure_threshold(view, group, member).is_some_and(|threshold| failure.count >= threshold)
     };
-    if let Some((member, failure)) = failed(OpAction::Monitor).find(exceeds_threshold) {
-        let failures = if failure.count == 1 { "a failure".into() } else { format!("{} failures", failure.count) };
-        let text = format!("reported {failures} of {}{}", member.id, failure_suffix(&failure.message));
-        return evicting_obstacle(Cause::MonitorFailed, text);
-    }
-    None
+    let (member, failure) = failed(OpAction::Monitor).find(exceeds_threshold)?;
+    failure_obstacle(&member.id, FailureEffect::Repeated(failure.count), failure)
 }
 
 /// Returns the number of failures on a node after which another node is preferred, or `None` if there is no limit.
@@ -347,8 +259,13 @@ fn is_standalone_check(group: &GroupSpec, member: &ResourceSpec) -> bool {
     member.is_check() && !before.take_while(|other| !other.is_check()).any(|other| other.kind == ResourceKind::Script)
 }
 
-/// Describes a failure that keeps the group on its node until an operator clears it (`on_fail block`, `on_fail stop`).
-fn holding_failure(state: &ClusterState, view: &LiveView, group: &GroupSpec, name: &NodeName) -> Option<String> {
+/// Returns a failure that keeps the group on its node until an operator clears it (`on_fail block`, `on_fail stop`).
+pub(crate) fn holding_failure(
+    state: &ClusterState,
+    view: &LiveView,
+    group: &GroupSpec,
+    name: &NodeName,
+) -> Option<Obstacle> {
     if view.model.failure_policy.is_empty() || state.failures.is_empty() {
         return None;
     }
@@ -356,16 +273,11 @@ fn holding_failure(state: &ClusterState, view: &LiveView, group: &GroupSpec, nam
     let holding = |member: &ResourceSpec| state.blocking_failure(&view.model.failure_policy, &member.id, name);
     let (id, (action, on_fail, failure)) =
         group.resources.iter().find_map(|member| Some((&member.id, holding(member)?)))?;
-    let fault = if action == OpAction::Start { "could not start" } else { "reported a failure of" };
-    let effect = if on_fail == OnFail::Stop { "stays stopped" } else { "is left untouched" };
-    Some(format!(
-        "{fault} {id}{}, which {effect} (on_fail {on_fail}) until `hearth clear {id}`",
-        failure_suffix(&failure.message)
-    ))
+    failure_obstacle(id, FailureEffect::Holds(action, on_fail), failure)
 }
 
 /// Returns the failed demotion after which a clone instance stays stopped (`on-fail=stop`).
-fn stopped_by_demotion(state: &ClusterState, view: &LiveView, group: &GroupSpec, name: &NodeName) -> Option<String> {
+fn stopped_by_demotion(state: &ClusterState, view: &LiveView, group: &GroupSpec, name: &NodeName) -> Option<Obstacle> {
     if !group.is_instance() {
         return None;
     }
@@ -377,25 +289,13 @@ fn stopped_by_demotion(state: &ClusterState, view: &LiveView, group: &GroupSpec,
                 !member.is_promoted_role() && member.primitive() == hearth_types::Instance::split(id.as_str()).0
             })
     })?;
-    Some(format!(
-        "could not demote it{}, so it stays stopped until `hearth clear {id}`",
-        failure_suffix(&failure.message)
-    ))
+    failure_obstacle(id, FailureEffect::Demotion, failure)
 }
 
-/// Describes a failure for which all resources must leave the node (`on_fail standby`).
-fn standby_failure(state: &ClusterState, view: &LiveView, name: &NodeName) -> Option<String> {
+/// Returns a failure for which all resources must leave the node (`on_fail standby`).
+fn standby_failure(state: &ClusterState, view: &LiveView, name: &NodeName) -> Option<Obstacle> {
     let mut node_failures = state.failures.iter().filter(|((_, node, _), _)| node == name);
     let ((id, ..), failure) = node_failures
         .find(|((id, _, action), _)| view.model.failure_policy.failure_response(id, *action) == OnFail::Standby)?;
-    Some(format!(
-        "reported a failure of {id}{} and is in standby (on_fail standby) until that failure expires or is cleared",
-        failure_suffix(&failure.message)
-    ))
-}
-
-/// Returns the reason for a failure in parentheses, or nothing if the message is empty.
-fn failure_suffix(message: &str) -> String {
-    let reason = hearth_types::output::summarize_failure(message);
-    if reason.is_empty() { reason } else { format!(" ({reason})") }
+    failure_obstacle(id, FailureEffect::Standby, failure)
 }
