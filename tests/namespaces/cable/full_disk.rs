@@ -128,6 +128,32 @@ fn r_ledger_3_the_reserve_is_renewed_after_a_snapshot() {
     }
 }
 
+/// Harm: the state files inherit an attribute for compression, so Btrfs needs free space to overwrite them.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn r_ledger_3_compression_attributes_do_not_defeat_the_reserve() {
+    let testbed = new_pair(&format!("{MOUNT_BTRFS} && chattr +c /mnt/state")).start_all();
+    // A restore from a backup leaves files that already have contents and the attribute.
+    testbed.cluster.lab.kill_daemon("b", true).unwrap();
+    let restore = "cat $file >copy && mv copy $file";
+    run_shell(
+        &testbed,
+        "b",
+        &format!("cd /mnt/state && chattr -c . && chattr +m . && for file in state spare log; do {restore}; done"),
+    );
+    testbed.cluster.start("b").unwrap();
+    testbed.wait_until_settled("a");
+
+    for node in ["a", "b"] {
+        let list = ["sh", "-c", "cd /mnt/state && lsattr -l state spare log"];
+        let count = || testbed.cluster.lab.host(node).unwrap().run(&list).unwrap().matches("No_COW").count();
+        let in_place = wait_until(TIMEOUT * 2, Duration::from_millis(100), || (count() == 3).then_some(()));
+        assert!(in_place.is_some(), "the files of {node} are not overwritten in place");
+        fill_disk(&testbed, node, "/mnt/state");
+    }
+    move_restart_and_fail_over(testbed);
+}
+
 /// Harm: /run is full, so a restarted daemon finds an outdated list of its resources or no lease there, and stops a
 /// healthy service.
 #[test]

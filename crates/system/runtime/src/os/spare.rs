@@ -19,6 +19,10 @@ pub(crate) const PADDING: u8 = b' ';
 const FILE_MODE: u32 = 0o600;
 /// The attribute that makes Btrfs overwrite data in place (`chattr +C`).
 const FS_NOCOW_FL: i32 = 0x0080_0000;
+/// The attributes that force or forbid compression (`chattr +c` and `+m`). Btrfs refuses [`FS_NOCOW_FL`] while either is set.
+const COMPRESSION_FLAGS: i32 = 0x0004 | 0x0400;
+/// The magic numbers of the file systems that never overwrite a block: ZFS, bcachefs, NILFS, UBIFS and JFFS2.
+const ALWAYS_COPY_ON_WRITE: [u32; 5] = [0x2fc1_2fc1, 0xca45_1a4e, 0x3434, 0x2405_1905, 0x72b6];
 
 /// Opens a file for writing, and creates it if necessary.
 pub(crate) fn open_unchanged(path: &Path) -> io::Result<File> {
@@ -32,7 +36,10 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
     if is_copy_on_write(&file) {
         // Only an empty file accepts the attribute. If Btrfs refuses it, `reserve_space` requires free space instead.
         file.set_len(0)?;
-        let _ = sys::file_attributes(&file).and_then(|flags| sys::set_file_attributes(&file, flags | FS_NOCOW_FL));
+        let _ = sys::file_attributes(&file).and_then(|flags| {
+            sys::set_file_attributes(&file, flags & !COMPRESSION_FLAGS)?;
+            sys::set_file_attributes(&file, flags & !COMPRESSION_FLAGS | FS_NOCOW_FL)
+        });
     }
     Ok(file)
 }
@@ -51,9 +58,21 @@ fn is_copy_on_write(file: &File) -> bool {
 }
 
 /// Returns true if a snapshot or a copy shares blocks with this file, so that overwriting them needs new ones.
-pub(crate) fn has_shared_blocks(file: &File) -> bool {
+fn has_shared_blocks(file: &File) -> bool {
     const FIEMAP_EXTENT_SHARED: u32 = 0x2000;
     sys::extent_flags(file).is_ok_and(|flags| flags & FIEMAP_EXTENT_SHARED != 0)
+}
+
+/// Returns true if overwriting this file needs new blocks, for a reason that writing it anew may remove.
+pub(crate) fn needs_new_blocks(file: &File) -> bool {
+    is_copy_on_write(file) || has_shared_blocks(file)
+}
+
+/// Returns true if the first `bytes` of this file can be overwritten on a full file system.
+pub(crate) fn is_reserved(file: &File, bytes: u64) -> bool {
+    fstatfs(file).is_ok_and(|stats| !ALWAYS_COPY_ON_WRITE.contains(&(stats.filesystem_type().0 as u32)))
+        && file.metadata().is_ok_and(|metadata| metadata.blocks() * 512 >= bytes)
+        && !needs_new_blocks(file)
 }
 
 /// Overwrites all of a spare file with `bytes`, and as much padding as its length requires.
@@ -78,7 +97,7 @@ fn swap_with_target(spare: &Path, target: &Path) -> io::Result<()> {
 /// # Errors
 /// The disk is full. Where the file system cannot reserve space, it is enough that the space is free now.
 pub(crate) fn reserve_space(file: &File, bytes: u64) -> io::Result<()> {
-    if !is_copy_on_write(file) && !has_shared_blocks(file) {
+    if !needs_new_blocks(file) {
         // XFS requires free space even for a range that is already allocated.
         if file.metadata()?.blocks() * 512 >= bytes {
             return Ok(());

@@ -101,8 +101,8 @@ pub(super) struct StateFiles {
     copies: [ReservedFile; 2],
     log: ReservedFile,
     layout: Layout,
-    /// True if blocks were shared even after a rewrite, so that another one would not help.
-    ignores_sharing: bool,
+    /// True if writes needed new blocks even after a rewrite, so that another one would not help.
+    is_rewrite_futile: bool,
 }
 
 impl StateFiles {
@@ -118,7 +118,7 @@ impl StateFiles {
             copies: [open(STATE_FILE)?, open(SPARE_FILE)?],
             log: open(LOG_FILE)?,
             layout,
-            ignores_sharing: false,
+            is_rewrite_futile: false,
         })
     }
 
@@ -153,8 +153,8 @@ impl StateFiles {
             log_tag: LogTag::FIRST,
             is_log_obsolete: true,
         };
-        let ignores_sharing = spare::has_shared_blocks(&copies[0].file);
-        let mut files = StateFiles { copies, log, layout, ignores_sharing };
+        let is_rewrite_futile = spare::needs_new_blocks(&copies[0].file);
+        let mut files = StateFiles { copies, log, layout, is_rewrite_futile };
         files.append(generation, &[])?;
         File::open(directory)?.sync_all()?;
         Ok(files)
@@ -164,13 +164,18 @@ impl StateFiles {
         self.layout.capacity
     }
 
+    /// Returns true if all three files can be overwritten on a full file system.
+    pub(super) fn are_reserved(&self) -> bool {
+        self.copies.iter().chain([&self.log]).all(|reserved| spare::is_reserved(&reserved.file, self.layout.capacity))
+    }
+
     /// Returns true if a write would need new blocks, as after a snapshot, or if a file was removed, replaced or truncated.
     pub(super) fn have_lost_reserve(&self) -> io::Result<bool> {
         for ReservedFile { path, file } in self.copies.iter().chain([&self.log]) {
             let open = file.metadata()?;
             let is_in_place = path.metadata().is_ok_and(|named| (named.dev(), named.ino()) == (open.dev(), open.ino()));
-            let is_shared = !self.ignores_sharing && spare::has_shared_blocks(file);
-            if !is_in_place || open.len() != self.layout.capacity || is_shared {
+            let needs_blocks = !self.is_rewrite_futile && spare::needs_new_blocks(file);
+            if !is_in_place || open.len() != self.layout.capacity || needs_blocks {
                 return Ok(true);
             }
         }

@@ -27,6 +27,7 @@ use std::time::{Duration, Instant};
 
 pub use crate::messages::WriteError;
 pub(crate) use restart::set_stopping;
+pub use worker::has_reserve;
 pub(crate) use worker::spawn_storage_thread;
 
 const STATE_FILE: &str = "state";
@@ -213,6 +214,11 @@ impl Storage {
 
         let reserved = self.reserve_space()?;
         if reserved > capacity && self.write_error.is_none() { self.rewrite_files(reserved) } else { Ok(()) }
+    }
+
+    /// Returns true if writes need no free space. Files that the first write has yet to create count as reserved.
+    fn has_reserve(&self) -> bool {
+        self.write_error.is_none() && self.files.as_ref().is_none_or(StateFiles::are_reserved)
     }
 
     fn capacity(&self) -> Option<u64> {

@@ -75,6 +75,22 @@ fn writes_tests_and_restarts_stay_within_the_reserved_files() {
     }
 }
 
+/// Harm: the status promises a failover on a full disk, although the files no longer own their blocks.
+#[test]
+fn a_lost_reserve_is_known_until_it_is_renewed() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut storage, _) = open(directory.path());
+    storage.persist(Some(&state_with_note("kept")), &[]).unwrap();
+    assert!(storage.has_reserve());
+
+    for name in DATA_FILES {
+        File::options().write(true).open(directory.path().join(name)).unwrap().set_len(BLOCK_BYTES).unwrap();
+        assert!(!storage.has_reserve(), "{name}");
+        storage.maintain().unwrap();
+        assert!(storage.has_reserve(), "{name}");
+    }
+}
+
 /// Harm: a node with a damaged file votes on the basis of the remainder; or it restarts forever and never rejoins.
 #[test]
 fn r_ledger_3_damaged_files_are_set_aside_unchanged_and_the_node_starts_without_state() {

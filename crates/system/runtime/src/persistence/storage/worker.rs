@@ -13,6 +13,7 @@ use hearth_controller::Input;
 use nix::unistd::{AccessFlags, access};
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -23,6 +24,14 @@ const DISK_TEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The length of the file to which the tests write. Btrfs would store a shorter one inside its metadata.
 const TEST_FILE_BYTES: u64 = 2 * BLOCK_BYTES;
 
+static HAS_RESERVE: AtomicBool = AtomicBool::new(true);
+
+/// Returns true if the daemon could still write its state if the file system were full. Never blocks: the result is that of
+/// the latest disk test, which runs every 5 s.
+pub fn has_reserve() -> bool {
+    HAS_RESERVE.load(Ordering::Relaxed)
+}
+
 /// Starts the threads, and returns the queue for writes. The threads end, and release the directory, when the queue is dropped.
 pub(crate) fn spawn_storage_thread(
     storage: Storage,
@@ -31,6 +40,7 @@ pub(crate) fn spawn_storage_thread(
 ) -> io::Result<Sender<PersistRequest>> {
     let ((queue, writes), (tests, test_rx)) = (mpsc::channel(), mpsc::channel());
     let thread = |name: &str| std::thread::Builder::new().name(name.into()).stack_size(STACK_SIZE);
+    HAS_RESERVE.store(storage.has_reserve(), Ordering::Relaxed);
     let (directory, storage) = (storage.directory.clone(), Arc::new(Mutex::new(storage)));
     let (tested, hang_reports, test_reports) = (Arc::downgrade(&storage), to_loop.clone(), to_loop.clone());
 
@@ -79,6 +89,7 @@ fn run_disk_tests(storage: &Weak<Mutex<Storage>>, directory: &Path, tests: &Send
         let Some(storage) = storage.upgrade() else { return };
         let mut storage = lock(&storage);
         let result = result.and_then(|()| storage.maintain());
+        HAS_RESERVE.store(result.is_ok() && storage.has_reserve(), Ordering::Relaxed);
         let _ = tests.send(());
 
         match result {
