@@ -1,6 +1,7 @@
 //! Reads the configuration files, answers the parser's queries about this node, and renders diagnostics.
 
 mod agents;
+mod autostart;
 mod boot;
 mod catalog;
 mod environment;
@@ -13,6 +14,7 @@ mod text;
 mod units;
 
 pub use agents::can_reload;
+pub use autostart::is_disabled_at_boot;
 pub use boot::hold_back_units;
 pub use catalog::{Agent, AgentCatalog, AgentInfo, AgentParameter};
 pub use environment::LocalEnvironment;
