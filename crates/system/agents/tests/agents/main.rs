@@ -13,6 +13,7 @@ mod checks;
 mod disks;
 mod fence;
 mod filesystem;
+mod mail;
 mod mount_adoption;
 mod mount_guards;
 mod named_scripts;

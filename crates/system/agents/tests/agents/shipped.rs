@@ -146,10 +146,10 @@ async fn delay_waits_at_start_and_at_stop() {
 }
 
 /// Gives the site a search path with the standard tools and no mail program.
-fn remove_mail_program(site: &mut TestSite) {
+pub(crate) fn remove_mail_program(site: &mut TestSite) {
     let tools = site.file("bin");
     fs::create_dir(&tools).expect("a directory");
-    for tool in ["cat", "cksum", "date", "mkdir", "rm", "sleep", "tr", "uname"] {
+    for tool in ["awk", "base64", "cat", "cksum", "date", "grep", "mkdir", "rm", "sed", "sleep", "tr", "uname"] {
         let real = stdout_of(&format!("command -v {tool}"));
         std::os::unix::fs::symlink(real.trim(), tools.join(tool)).expect("a link");
     }
