@@ -2,7 +2,7 @@
 
 use hearth_api::{Health, Status};
 use hearth_runtime::http::{self, Request};
-use hyper::Uri;
+use hyper::{StatusCode, Uri};
 use std::io;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -24,6 +24,27 @@ pub(crate) struct RemoteCluster {
     pub(crate) health: Health,
     /// A one-sentence summary of the cluster's status.
     pub(crate) summary: String,
+}
+
+/// The advice for an address that leads to something other than a Hearth page.
+const ADDRESS_REMEDY: &str = "Set `--cluster` to the address of that cluster's `hearth web`, such as http://HOST:6694.";
+/// The advice for a server that cannot be reached.
+const CONNECTION_REMEDY: &str =
+    "Check that `hearth web` is running there, and that its `--listen` and the firewall admit this node.";
+
+/// The reason why the status of another cluster is unknown, as the page shows it.
+#[derive(Debug, thiserror::Error)]
+enum FetchError {
+    #[error("No response: {}. {CONNECTION_REMEDY}", message_without_errno(.0))]
+    Connect(io::Error),
+    #[error("No response within {} s. {CONNECTION_REMEDY}", POLL_INTERVAL.as_secs())]
+    Timeout,
+    #[error("The server has closed the connection, or does not speak plain HTTP. {ADDRESS_REMEDY}")]
+    NotHttp,
+    #[error("This address is not a Hearth page, or its version of Hearth is incompatible. {ADDRESS_REMEDY}")]
+    NotHearth,
+    #[error("{} (HTTP {}). {}", explain_code(*.0).0, .0.as_u16(), explain_code(*.0).1)]
+    Refused(StatusCode),
 }
 
 /// The other clusters that are shown on the page.
@@ -79,8 +100,8 @@ async fn poll_cluster(uri: Uri, index: usize, members: watch::Sender<Vec<RemoteC
     loop {
         let (health, summary) = match tokio::time::timeout(POLL_INTERVAL, fetch_status(&uri)).await {
             Ok(Ok(status)) => (status.health, status.summary),
-            Ok(Err(error)) => ("unknown".into(), format!("no response: {}", message_without_errno(&error))),
-            Err(_) => ("unknown".into(), format!("no response within {} s", POLL_INTERVAL.as_secs())),
+            Ok(Err(error)) => ("unknown".into(), error.to_string()),
+            Err(_) => ("unknown".into(), FetchError::Timeout.to_string()),
         };
 
         members.send_if_modified(|members| {
@@ -99,23 +120,71 @@ fn message_without_errno(error: &io::Error) -> String {
     text.split_once(" (os error").map_or(text.as_str(), |(message, _)| message).to_owned()
 }
 
-async fn fetch_status(uri: &Uri) -> io::Result<Status> {
+/// Returns what an HTTP error means, and the remedy.
+fn explain_code(code: StatusCode) -> (&'static str, &'static str) {
+    match code.as_u16() {
+        300..=399 => ("The server redirects to another address", ADDRESS_REMEDY),
+        401 | 403 => ("The server demands a login or refuses this node", "Let this node read `/status.json` there."),
+        421 => ("The server does not accept this host name", "Start its `hearth web` with `--name NAME`."),
+        502..=504 => ("The server has no status", "Check that hearthd and `hearth web` are running there."),
+        _ => ("This address is not a Hearth page", ADDRESS_REMEDY),
+    }
+}
+
+async fn fetch_status(uri: &Uri) -> Result<Status, FetchError> {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(80))).await?;
+    let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(80))).await.map_err(FetchError::Connect)?;
 
     let authority = uri.authority().map(ToString::to_string).unwrap_or_default();
     let request = Request { tls: false, is_head: false, host: &authority, target: uri.path() };
-    let mut response = http::send(stream, request).await?;
+    let mut response = http::send(stream, request).await.map_err(|_| FetchError::NotHttp)?;
     if !response.status.is_success() {
-        return Err(io::Error::other(format!("HTTP {}", response.status)));
+        return Err(FetchError::Refused(response.status));
     }
 
     let mut text = Vec::new();
-    while let Some(chunk) = response.next_chunk().await? {
+    while let Some(chunk) = response.next_chunk().await.map_err(|_| FetchError::NotHttp)? {
         text.extend_from_slice(&chunk);
         if text.len() > MAX_STATUS_BYTES {
-            return Err(io::Error::other("the response is too large"));
+            return Err(FetchError::NotHearth);
         }
     }
-    serde_json::from_slice(&text).map_err(io::Error::other)
+    serde_json::from_slice(&text).map_err(|_| FetchError::NotHearth)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    /// Returns the summary of a cluster whose server sends `response`.
+    async fn summary_for(response: &'static str) -> String {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let mut clusters = RemoteClusters::start_polling(vec![("depot".into(), url)]).unwrap();
+        let (mut stream, _) = listener.accept().await.unwrap();
+        assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0);
+        stream.write_all(response.as_bytes()).await.unwrap();
+        drop(stream);
+        clusters.changed().await;
+        clusters.members().remove(0).summary
+    }
+
+    /// Harm: the operator reads "expected value at line 1 column 1", and cannot tell that the URL is wrong.
+    #[tokio::test]
+    async fn a_wrong_site_is_explained_with_a_remedy() {
+        for (response, fault, remedy) in [
+            ("HTTP/1.0 200 OK\r\n\r\n<html>Welcome</html>", "not a Hearth page", "--cluster"),
+            ("HTTP/1.0 200 OK\r\n\r\n{\"health\": \"ok\"}", "not a Hearth page", "--cluster"),
+            ("HTTP/1.0 404 Not Found\r\n\r\n", "not a Hearth page (HTTP 404)", "--cluster"),
+            ("HTTP/1.0 301 Moved\r\n\r\n", "redirects", "--cluster"),
+            ("HTTP/1.0 401 Unauthorized\r\n\r\n", "login", "status.json"),
+            ("HTTP/1.0 421 Misdirected\r\n\r\n", "host name", "--name"),
+            ("HTTP/1.0 503 Unavailable\r\n\r\n", "no status", "hearthd"),
+            ("220 relay ESMTP\r\n", "plain HTTP", "--cluster"),
+        ] {
+            let summary = tokio::time::timeout(4 * POLL_INTERVAL, summary_for(response)).await.expect(response);
+            assert!(summary.contains(fault) && summary.contains(remedy), "{response}: {summary}");
+        }
+    }
 }
