@@ -84,4 +84,5 @@ mod undo;
 mod unfencing;
 mod upgrade;
 mod virtual_mac;
+mod web;
 mod witness;

@@ -51,9 +51,9 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
     let hides_detail = !options.verbose && !options.json;
     let subjects = options.subject.as_ref().map(|name| BTreeSet::from([name.clone()]));
     let mut query = EventQuery { last: options.last, subjects, since_ms, hides_detail };
-    // `--last` counts only the events that are shown. The daemon does not know which events this tool hides.
-    let last = options.last.filter(|_| !hides_detail && options.subject.is_none());
-    let request = Request::Timeline { last, subject: None, follow: options.follow };
+    // `--last` counts only the events that are shown. The daemon does not know which events this tool hides, and
+    // without a limit it sends only those of its present run.
+    let request = Request::Timeline { last: None, subject: None, follow: options.follow };
 
     let mut filter = DetailFilter::default();
     let recording_dir = past_events::recording_dir(socket);

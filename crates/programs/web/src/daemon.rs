@@ -142,7 +142,7 @@ impl DaemonClient {
         self.query(DaemonQuery::Status).await
     }
 
-    /// Returns the newest events, oldest first.
+    /// Returns the newest events, oldest first, including those of earlier runs of the daemon.
     ///
     /// # Errors
     /// The daemon did not answer in time.
@@ -208,7 +208,7 @@ impl DaemonSession {
 
     async fn events(&mut self) -> Result<Vec<TimelineEvent>, DaemonError> {
         match self.request(&Request::Timeline { last: Some(EVENT_HISTORY_LEN), subject: None, follow: false }).await? {
-            Reply::Timeline { events, .. } => Ok(events),
+            Reply::Timeline { events, .. } => Ok(with_unique_ids(events)),
             _ => Err(DaemonError::NoEvents),
         }
     }
@@ -231,5 +231,38 @@ impl DaemonSession {
             tokio::time::timeout(DAEMON_TIMEOUT, exchange).await.map_err(|_| DaemonError::Timeout)??;
         self.connection = Some(connection);
         Ok(reply)
+    }
+}
+
+/// Shifts the ids of each run of the daemon past those of the run before it. Every run counts from 1, so a cause would
+/// otherwise be found in the wrong run.
+fn with_unique_ids(mut events: Vec<TimelineEvent>) -> Vec<TimelineEvent> {
+    let mut offset = 0_u64;
+    for run in events.chunk_by_mut(|first, second| first.incarnation == second.incarnation) {
+        let shift = move |id: u64| id.saturating_add(offset);
+        for event in run {
+            (event.id, event.cause) = (shift(event.id), event.cause.map(shift));
+            offset = offset.max(event.id);
+        }
+    }
+    events
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Harm: the page blames a failover on an unrelated event from before a restart.
+    #[test]
+    fn a_cause_is_never_an_event_of_another_run() {
+        let event = |(run, id, cause): (&str, u64, Option<u64>)| {
+            let json = serde_json::json!({"run": run, "id": id, "cause": cause, "wall_ms": 0, "at_ns": 0,
+                "severity": "info", "name": "", "subject": "", "text": ""});
+            serde_json::from_value(json).unwrap()
+        };
+        let events = [("old", 2, None), ("old", 3, Some(2)), ("new", 1, None), ("new", 2, None), ("new", 3, Some(2))];
+        let events = with_unique_ids(events.map(event).into());
+        let ids: Vec<_> = events.iter().map(|event| (event.id, event.cause)).collect();
+        assert_eq!(ids, [(2, None), (3, Some(2)), (4, None), (5, None), (6, Some(5))]);
     }
 }

@@ -10,7 +10,7 @@ use hearth_api::TimelineEvent;
 use hearth_controller::Event;
 use hearth_types::Incarnation;
 use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -29,7 +29,11 @@ const QUEUE_CAPACITY: usize = 4096;
 const SYNC_DELAY: Duration = Duration::from_secs(1);
 /// How long the daemon waits at exit for the last events to be written.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The bytes at the end of the history that the daemon keeps in memory for its clients: about 1,000 events.
+const EARLIER_BYTES: u64 = 256 << 10;
 
+/// The newest events of earlier runs, oldest first.
+static EARLIER_EVENTS: OnceLock<Vec<TimelineEvent>> = OnceLock::new();
 /// The identifier of this run of the daemon.
 static INCARNATION: OnceLock<String> = OnceLock::new();
 
@@ -37,6 +41,30 @@ static INCARNATION: OnceLock<String> = OnceLock::new();
 pub(crate) fn stamp_event(event: &mut TimelineEvent) {
     event.wall_ms = clock::wall_ms(hearth_types::Timestamp(event.at_ns));
     event.incarnation = INCARNATION.get().cloned();
+}
+
+/// Puts the newest events of earlier runs before `events`, which begin this run, until there are `limit` in all. Never blocks.
+pub(crate) fn prepend_earlier_events(events: &mut Vec<TimelineEvent>, limit: usize) {
+    let earlier = EARLIER_EVENTS.get().map_or(&[][..], Vec::as_slice);
+    let excess = (earlier.len() + events.len()).saturating_sub(limit);
+    events.splice(0..0, earlier.iter().skip(excess).cloned());
+}
+
+/// Returns the newest stored events, with their passwords masked. An unreadable history counts as empty.
+fn read_newest(state: &Path) -> Vec<TimelineEvent> {
+    let mut events = read_end(state, EARLIER_BYTES).unwrap_or_default().concat();
+    // Earlier releases have stored the passwords of node checks unmasked, and those may no longer be in the configuration.
+    let mut found = hearth_config::Secrets::default();
+    events.iter().filter(|event| event.subject.contains("::")).for_each(|event| found.add_name(&event.subject));
+    events.iter_mut().for_each(|event| mask_event(event, |text| found.mask(text)));
+    events
+}
+
+fn mask_event(event: &mut TimelineEvent, mask: impl Fn(&str) -> String) {
+    (event.subject, event.text) = (mask(&event.subject), mask(&event.text));
+    if let Some(assignment) = &mut event.assignment {
+        assignment.reason = mask(&assignment.reason);
+    }
 }
 
 enum HistoryCommand {
@@ -60,17 +88,18 @@ impl EventHistory {
         let (commands, received) = mpsc::sync_channel(QUEUE_CAPACITY);
         let writer = HistoryWriter { directory: state.join(EVENTS_DIR), file: None, max_file_bytes: MAX_FILE_BYTES };
         let thread = std::thread::Builder::new().name("history".into()).stack_size(crate::os::sys::STACK_SIZE);
-        thread.spawn(move || writer.run(&received))?;
+        let state = state.to_owned();
+        thread.spawn(move || {
+            EARLIER_EVENTS.get_or_init(|| read_newest(&state));
+            writer.run(&received);
+        })?;
         Ok(EventHistory { commands })
     }
 
     /// Queues an event, with passwords masked as in the log. Never blocks.
     pub(crate) fn append(&self, event: &Event) {
         let mut event = TimelineEvent::from(event);
-        (event.subject, event.text) = (secrets::mask(&event.subject), secrets::mask(&event.text));
-        if let Some(assignment) = &mut event.assignment {
-            assignment.reason = secrets::mask(&assignment.reason);
-        }
+        mask_event(&mut event, secrets::mask);
         stamp_event(&mut event);
         let _ = self.commands.try_send(HistoryCommand::Append(event));
     }
@@ -160,9 +189,20 @@ impl HistoryWriter {
 /// # Errors
 /// A file exists and cannot be read.
 pub fn read(state: &Path) -> io::Result<Vec<Vec<TimelineEvent>>> {
-    let read_file = |name: &str| match std::fs::read(state.join(EVENTS_DIR).join(name)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        other => other,
+    read_end(state, u64::MAX)
+}
+
+/// Like [`read`], but reads only the last `max_bytes` of the history.
+fn read_end(state: &Path, mut max_bytes: u64) -> io::Result<Vec<Vec<TimelineEvent>>> {
+    let mut read_file = |name: &str| {
+        let mut file = match File::open(state.join(EVENTS_DIR).join(name)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            other => other?,
+        };
+        let mut bytes = Vec::new();
+        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(max_bytes)))?;
+        max_bytes -= file.take(max_bytes).read_to_end(&mut bytes)? as u64;
+        io::Result::Ok(bytes)
     };
 
     // Read the current file first. If the files are rotated between the two reads, some events are then read twice, and
@@ -238,6 +278,21 @@ mod tests {
         assert!(files.map(|file| file.unwrap().metadata().unwrap().len()).sum::<u64>() < 2 * 2300);
         let kept = stored_ids(state.path()).concat();
         assert!(kept.len() >= 10 && kept.iter().copied().eq(501 - kept.len() as u64..=500), "{kept:?}");
+    }
+
+    /// Harm: the web page shows a password that an earlier release has stored, or a long history fills the daemon's memory.
+    #[test]
+    fn only_the_newest_events_are_kept_for_clients_and_their_passwords_are_masked() {
+        let state = tempfile::tempdir().unwrap();
+        let mut writer =
+            HistoryWriter { directory: state.path().join(EVENTS_DIR), file: None, max_file_bytes: 500_000 };
+        for id in 1..=3000 {
+            writer.append(&(&event(id, "needs::probe::--password=medlar-77")).into()).unwrap();
+        }
+        let events = read_newest(state.path());
+        assert!((500..2000).contains(&events.len()), "{}", events.len());
+        assert!(events.iter().map(|event| event.id).eq(3001 - events.len() as u64..=3000));
+        assert!(!format!("{events:?}").contains("medlar"));
     }
 
     #[test]

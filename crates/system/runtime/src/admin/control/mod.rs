@@ -6,6 +6,7 @@
 pub(super) mod availability;
 pub(crate) mod clients;
 mod conditions;
+mod earlier_events;
 mod file_watch;
 pub(crate) mod migration;
 pub(super) mod outage_histograms;
@@ -241,6 +242,7 @@ impl ClientConnection {
             self.clients.state_disk.measure_free_space().await;
         }
 
+        let earlier_events = earlier_events::EarlierEvents::for_request(&request);
         let _request_permit = self.clients.request_permits.acquire().await;
         let (token, mut replies) = self.clients.register_request();
         self.to_loop.send_input(Input::Request { token, request, by: by.to_owned() });
@@ -248,7 +250,8 @@ impl ClientConnection {
         let result = loop {
             tokio::select! {
                 queued = replies.recv() => match queued {
-                    Some((reply, has_more)) => {
+                    Some((mut reply, has_more)) => {
+                        earlier_events.add_to(&mut reply);
                         if let Err(error) = write_reply(writer, &reply).await {
                             break Err(error);
                         }
