@@ -431,3 +431,37 @@ fn a_virtual_mac_routes_and_rules_move_with_the_address() {
     testbed.cluster.lab.host("a").unwrap().thaw();
     testbed.wait_for_status("b", "a has removed its interface, routes and rules", |_| line_count("a") == 0);
 }
+
+/// Harm: the status quotes a fault that has been repaired; or a counter in the output causes a write and an alert at every run.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_status_follows_the_reason_of_a_failing_check_but_not_its_counter() {
+    let testbed = new_pair("10.77.0.50/24/eth0 needs::sh::/mnt/ha.d/probe", FAST_CHECK_CONFIG);
+    let set_probe = |node, body: &str| {
+        let directory = testbed.cluster.lab.host_dir(node).join("ha.d");
+        std::fs::write(directory.join("probe.new"), body).unwrap();
+        std::fs::rename(directory.join("probe.new"), directory.join("probe")).unwrap();
+    };
+    ["a", "b"].into_iter().for_each(|node| set_probe(node, "exit 0"));
+    testbed.cluster.start("a").and_then(|()| testbed.cluster.start("b")).unwrap();
+    testbed.wait_until_settled("a");
+
+    let fail_with =
+        |text| set_probe("b", &format!("echo >>/run/runs; echo \"{text} in run $(wc -l </run/runs)\"; exit 1"));
+    fail_with("queue is stuck");
+    await_summary(&testbed, "a", "queue is stuck");
+    fail_with("licence has expired");
+    await_summary(&testbed, "a", "licence has expired");
+
+    let quoted_run = || {
+        let summary = testbed.cluster.status("a").unwrap().summary;
+        let digits = summary.split_once("in run ").unwrap().1.split(|ch: char| !ch.is_numeric()).next();
+        digits.unwrap().parse::<u32>().unwrap()
+    };
+    let first = quoted_run();
+    let run_count = || run_shell(&testbed, "b", "wc -l </run/runs").trim().parse::<u32>().unwrap();
+    testbed.wait_for_status("a", "the check has run 40 more times", |_| run_count() > first + 40);
+    assert_eq!(quoted_run(), first);
+    let (_, timeline) = testbed.cluster.run_command("b", &["timeline", "--json"]).unwrap();
+    assert_eq!(timeline.matches("\"check-failed\"").count(), 1, "{timeline}");
+}

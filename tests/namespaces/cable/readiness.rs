@@ -243,3 +243,17 @@ fn a_node_that_rejoins_is_not_reported_to_have_other_tests() {
         testbed.wait_for_status("b", "a is ready", |status| status.groups[0].standbys == Some(vec!["a".into()]));
     assert!(!status.summary.contains("different hooks"), "{}", status.summary);
 }
+
+/// Harm: the operator has repaired one line of a file, and the status keeps naming that line instead of the next one.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_reason_that_differs_only_in_a_number_replaces_the_old_one() {
+    let testbed = start_pair("ready::/mnt/ha.d/resource.d/configtest", "");
+    for text in ["error in line 12", "error in line 47"] {
+        run_on(&testbed, "b", &format!("printf '#!/bin/sh\\necho {text}; exit 1\\n' >/mnt/ha.d/resource.d/configtest"));
+        testbed.wait_for_status("a", text, |status| {
+            assert_command(&testbed, "drill --dry-run", 1, text);
+            status.summary.contains(text)
+        });
+    }
+}

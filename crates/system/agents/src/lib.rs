@@ -34,6 +34,7 @@ pub mod process;
 pub mod provider;
 mod queue;
 pub mod readiness;
+pub mod reason_filter;
 pub mod runner;
 pub mod script;
 mod sys;

@@ -1,12 +1,13 @@
-//! Runs a `needs::` or `prefers::` node check periodically, and reports when its state changes.
+//! Runs a `needs::` or `prefers::` node check periodically, and reports when its state or the reason for its failure changes.
 
 use crate::check::attempt_check;
 use crate::process::procfs::find_process;
+use crate::reason_filter::ReasonFilter;
 use crate::script::Scripts;
 use anyhow::{Result, anyhow};
 use hearth_types::resource::check::{CheckSchedule, HealthCheck, Hysteresis};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
@@ -19,7 +20,8 @@ pub async fn run_check_once(scripts: &Scripts, token: &str, timeout: Duration) -
     attempt_check(scripts, &HealthCheck::parse(&args).map_err(|(reason, _)| anyhow!(reason))?, timeout).await
 }
 
-/// Runs a check until the future is dropped, and calls `report` with its first state and with each change.
+/// Runs a check until the future is dropped, and calls `report` with its first state and with each change. While the check is
+/// failing, `report` also receives the new reasons that a [`ReasonFilter`] accepts.
 pub async fn run_periodically(
     scripts: watch::Receiver<Arc<Scripts>>,
     token: &str,
@@ -33,19 +35,27 @@ pub async fn run_periodically(
     let mut state = Hysteresis::new(schedule);
     let mut ticks = tokio::time::interval(schedule.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut reasons: Option<ReasonFilter> = None;
+    let new_filter = |reason: &anyhow::Error| ReasonFilter::new(format!("{reason:#}"), Instant::now());
 
     loop {
         ticks.tick().await;
         let current = scripts.borrow().clone();
         let result = run_check_once(&current, token, schedule.timeout).await;
         if state.record_result(result.is_ok(), false) {
+            reasons = result.as_ref().err().map(new_filter);
             report(result);
+        } else if let (Some(reasons), Err(reason)) = (&mut reasons, result)
+            && reasons.record_reason(format!("{reason:#}"), Instant::now())
+        {
+            report(Err(reason));
         }
 
         if let Some(name) = process.filter(|_| state.passes() == Some(true))
             && let Some(reason) = wait_for_last_exit(name).await
             && state.record_result(false, true)
         {
+            reasons = Some(new_filter(&reason));
             report(Err(reason));
             ticks.reset();
         }

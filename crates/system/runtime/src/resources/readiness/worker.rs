@@ -4,6 +4,7 @@ use super::{ReadinessWorker, RemoteGroups, TestInputs, drivers, round};
 use crate::admin::deploy::DeployService;
 use crate::config::files::LocalEnvironment;
 use crate::messages::LoopSender;
+use hearth_agents::reason_filter::ReasonFilter;
 use hearth_api::GroupReadiness;
 use hearth_controller::Input;
 use hearth_net::AddressAgent;
@@ -54,6 +55,7 @@ impl ReadinessWorker {
         let (mut due_at, mut requesters) = (Instant::now(), Vec::new());
         // The health is degraded until the first results are reported, so the first round begins without a delay.
         let (mut reported, mut settle_time): (Option<Failures>, _) = (None, Duration::ZERO);
+        let mut reasons = ReasonFilter::new(String::new(), due_at.into_std());
         loop {
             tokio::select! {
                 () = tokio::time::sleep_until(due_at) => {}
@@ -79,7 +81,12 @@ impl ReadinessWorker {
             reported = inputs.remote_groups.map(|remote| current_failures(&results, previous.as_ref(), &remote));
             settle_time = if reported.is_some() { SETTLE_TIME } else { Duration::ZERO };
             due_at = Instant::now() + pause_after_round(began_at.elapsed(), previous.as_ref(), reported.as_ref());
-            if previous.as_ref().map(without_digits) != reported.as_ref().map(without_digits) {
+            let is_new = previous.as_ref().map(failed_groups) != reported.as_ref().map(failed_groups);
+            let (text, now) = (format!("{reported:?}"), Instant::now().into_std());
+            if is_new {
+                reasons = ReasonFilter::new(text.clone(), now);
+            }
+            if is_new || reasons.record_reason(text, now) {
                 to_loop.send_input(reported.clone().map_or(Input::ReadinessUnknown, Input::Readiness));
             }
             requesters.drain(..).for_each(|requester| drop(requester.send(results.clone())));
@@ -104,9 +111,8 @@ fn pause_after_round(duration: Duration, previous: Option<&Failures>, current: O
     (duration * PAUSE_FACTOR).clamp(MIN_PAUSE, max_pause)
 }
 
-/// Returns the failures without their digits. A time or a process id in a reason must not cause a write in every round.
-fn without_digits(failures: &Failures) -> Failures {
-    failures.iter().map(|(group, reason)| (group.clone(), reason.replace(char::is_numeric, ""))).collect()
+fn failed_groups(failures: &Failures) -> Vec<&GroupId> {
+    failures.keys().collect()
 }
 
 /// Reports the agents that this node lacks, after each reload and periodically, because a package can be removed at any time.
