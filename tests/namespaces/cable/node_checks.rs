@@ -465,3 +465,15 @@ fn the_status_follows_the_reason_of_a_failing_check_but_not_its_counter() {
     let (_, timeline) = testbed.cluster.run_command("b", &["timeline", "--json"]).unwrap();
     assert_eq!(timeline.matches("\"check-failed\"").count(), 1, "{timeline}");
 }
+
+/// Harm: a node whose check cannot run counts as ready, and takes an address that it cannot serve.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_named_check_fails_once_its_program_is_removed() {
+    let ha_cf = format!("{FAST_CHECK_CONFIG}script role /mnt/ha.d/resource.d/hook\n");
+    let testbed = new_pair("10.77.0.50/24/eth0 needs::script:role", &ha_cf).start_all();
+    run_shell(&testbed, "b", "rm /mnt/ha.d/resource.d/hook");
+    testbed.wait_for_status("a", "the check of b fails", |status| {
+        status.health == "degraded" && status.summary.contains("hook is missing")
+    });
+}

@@ -1,5 +1,5 @@
-//! Runs the `script` lines of ha.cf by keepalived's rules: without a shell, as the configured user, and only if the program
-//! exists and may be trusted.
+//! Runs the `script` lines of ha.cf as keepalived does: without a shell, as the configured user, and only if the program
+//! exists and may be trusted. A line that cannot run fails a check, and is skipped in a hook.
 
 use crate::cancel::Cancel;
 use crate::process::procfs::find_process;
@@ -26,18 +26,16 @@ const STICKY_BIT: u32 = 0o1000;
 #[derive(Debug, Default)]
 pub struct NamedScripts {
     lines: Vec<NamedScript>,
-    /// The checks that have a positive weight, which a skipped script must not earn.
-    rewarded: BTreeSet<String>,
     /// True if a group needs the stand-in for keepalived. While that is stopped, no script runs as a check.
     has_stand_in: bool,
-    /// The warnings that have been logged, so that a check does not repeat one at every run.
+    /// The warnings that have been logged, so that a hook does not repeat one at every call.
     warnings: Mutex<BTreeSet<String>>,
 }
 
 impl NamedScripts {
-    /// Creates the set from the lines that apply to this node. `rewarded` names the scripts that have a positive weight.
-    pub fn new(lines: Vec<NamedScript>, rewarded: BTreeSet<String>, has_stand_in: bool) -> Arc<NamedScripts> {
-        Arc::new(NamedScripts { lines, rewarded, has_stand_in, warnings: Mutex::default() })
+    /// Creates the set from the lines that apply to this node.
+    pub fn new(lines: Vec<NamedScript>, has_stand_in: bool) -> Arc<NamedScripts> {
+        Arc::new(NamedScripts { lines, has_stand_in, warnings: Mutex::default() })
     }
 
     /// Returns the lines of the script `name`.
@@ -61,13 +59,8 @@ impl NamedScripts {
 pub(crate) async fn run_check(scripts: &Scripts, name: &str, timeout: Duration) -> Result<()> {
     ensure!(!scripts.named.is_stand_in_stopped().await, "keepalived.service is stopped");
     for line in scripts.named.lines(name) {
-        match prepare(scripts, line, ("", 0), timeout).await {
-            Ok(invocation) => {
-                command_result(&line.program, &process::run(&invocation, Cancel::never()).await?, timeout)?
-            }
-            Err(reason) if scripts.named.rewarded.contains(name) => return Err(reason),
-            Err(reason) => scripts.named.warn_once(name, &reason),
-        }
+        let invocation = prepare(scripts, line, ("", 0), timeout).await?;
+        command_result(&line.program, &process::run(&invocation, Cancel::never()).await?, timeout)?;
     }
     Ok(())
 }
@@ -94,7 +87,7 @@ pub async fn run_hook(scripts: &Scripts, name: &str, (state, priority): (&str, u
     }
 }
 
-/// Returns the invocation of a line, or the reason why it is skipped.
+/// Returns the invocation of a line, or the reason why it cannot run.
 async fn prepare(scripts: &Scripts, line: &NamedScript, hook: (&str, usize), timeout: Duration) -> Result<Invocation> {
     let text_of = |argument: &ScriptArgument| match argument {
         ScriptArgument::Text(text) => OsString::from(text),

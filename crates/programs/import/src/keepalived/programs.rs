@@ -88,7 +88,7 @@ pub(super) fn read_program(
     if facts.is_missing {
         let text = format!(
             "{} was not found. If the node has it, make sure that it does not stop keepalived to move an address. \
-             Otherwise it is skipped, as it was by keepalived",
+             Otherwise install it or remove it from the file: keepalived ignores a missing check, but in Hearth it fails",
             command[0]
         );
         statement.add_finding(ImportVerdict::Changed("unread-script"), text);

@@ -7,7 +7,7 @@ use crate::persistence::storage::StorageError;
 use hearth_agents::named_script::NamedScripts;
 use hearth_agents::script::Scripts;
 use hearth_config::{Config, KeyMethod, Level, Sources};
-use hearth_types::named_script::{SCRIPT_PREFIX, STAND_IN_CHECK};
+use hearth_types::named_script::STAND_IN_CHECK;
 use hearth_wire::{AuthMethod, KeyRing};
 use std::io;
 use std::path::PathBuf;
@@ -149,10 +149,6 @@ pub(crate) fn script_settings(config: &Config, dirs: &Directories) -> Scripts {
 pub(crate) fn named_scripts(config: &Config) -> std::sync::Arc<NamedScripts> {
     let (local, graph) = (&config.cluster.local, &config.model.graph);
     let lines = config.scripts.iter().filter(|line| line.node.as_ref().is_none_or(|node| node == local));
-    let weights = graph.priorities().values().filter_map(|nodes| nodes.get(local)).flat_map(|node| &node.weights);
-    let rewarded = weights
-        .filter(|(_, weight)| **weight > 0)
-        .filter_map(|(check, _)| Some(check.split_once("::")?.1.strip_prefix(SCRIPT_PREFIX)?.to_owned()));
     let has_stand_in = graph.checks().values().flatten().any(|check| check.attribute == STAND_IN_CHECK);
-    NamedScripts::new(lines.cloned().collect(), rewarded.collect(), has_stand_in)
+    NamedScripts::new(lines.cloned().collect(), has_stand_in)
 }
