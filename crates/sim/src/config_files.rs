@@ -74,14 +74,13 @@ impl Simulator {
         let config = host.config.clone();
         let now = host.clock.to_local(self.site.now);
         let running = host.controller.as_ref().filter(|_| self.site.mutant != Some(Mutant::RemovesNodeUnchecked));
-        let refusal_reasons =
-            running.map(|controller| controller.reload_refusal_reasons(now, &config)).unwrap_or_default();
+        let objections = running.map(|controller| controller.reload_refusal_reasons(now, &config)).unwrap_or_default();
 
         let name = self.site.name(node).to_owned();
-        for reason in &refusal_reasons {
+        for reason in &objections {
             self.add_to_timeline(format!("{name} keeps the list of before: {reason}"));
         }
-        if refusal_reasons.is_empty() {
+        if objections.is_empty() {
             let host = &mut self.site.hosts[node];
             host.adopt_node_list(self.site.now);
             host.path_links = self.site.layout.links_of_paths(node, &host.config.cluster.heartbeat_paths);
@@ -89,6 +88,6 @@ impl Simulator {
             self.feed_input(node, Input::Installed { config: Box::new(config), precedence });
             self.configure_third_machine_probes(node);
         }
-        refusal_reasons
+        objections
     }
 }

@@ -57,6 +57,7 @@ fn every_healthy_node_has_the_address_with_or_without_quorum() {
     };
     let refused = apply(&ANYCAST_LINE.replace("needs::test", "needs::tset"));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("fails on every online node"), "{refused:?}");
+    assert!(crate::apply::run_hearth(&testbed, "a", &["reload"], 6).contains("fails on this node"));
     for (line, holders) in [("everybody 192.0.2.55/32/lo needs::true\n", ""), (ANYCAST_LINE, "abc")] {
         let applied = apply(line);
         assert!(applied.status.success(), "{applied:?}");

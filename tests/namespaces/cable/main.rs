@@ -66,6 +66,7 @@ mod real;
 mod recording;
 mod reload;
 mod resources;
+mod review;
 mod secrets;
 mod serial;
 mod setup;

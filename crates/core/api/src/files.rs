@@ -273,6 +273,9 @@ pub struct FileCheck {
     /// The new or changed resources whose driver's test fails here, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unready: BTreeMap<String, String>,
+    /// The new agents that are missing here although one with a similar name exists, as the problem and the advice.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub misspelled: BTreeMap<String, String>,
     /// A message for each running group that the new constraints would not allow on any online node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stranded: Vec<String>,

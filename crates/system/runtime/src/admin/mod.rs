@@ -3,6 +3,7 @@
 pub(crate) mod control;
 pub(crate) mod deploy;
 pub(super) mod main_request;
+mod objections;
 pub(crate) mod reload;
 pub(crate) mod transaction;
 pub(crate) mod versions;

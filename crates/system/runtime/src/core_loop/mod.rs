@@ -315,12 +315,12 @@ impl CoreLoop {
             LoopMessage::OtherInterfacesChanged => self.core.gate.other_interfaces_changed(),
             LoopMessage::ReloadQuery(query) => {
                 let (now, deadtime) = (clock::now(), query.config.cluster.timing.deadtime);
-                let mut refusal_reasons = self.core.controller.reload_refusal_reasons(now, &query.config);
-                refusal_reasons.extend(self.peer_keys.reload_refusal_reasons(now, deadtime, &query.removed_keys));
+                let mut objections = self.core.controller.reload_refusal_reasons(now, &query.config);
+                objections.extend(self.peer_keys.reload_refusal_reasons(now, deadtime, &query.removed_keys));
                 // If the requester has stopped waiting, the reload does not happen.
                 let _ = query
                     .reply_tx
-                    .send((refusal_reasons, self.core.controller.review_config(&query.config, &query.failures)));
+                    .send((objections, self.core.controller.review_config(&query.config, &query.failures)));
             }
             LoopMessage::Reconfigured(reload) => self.reconfigure(*reload),
             LoopMessage::Persisted(ticket, result) => {

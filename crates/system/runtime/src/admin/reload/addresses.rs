@@ -1,5 +1,6 @@
 //! Finds the mistyped virtual IPs of a new configuration, before the old ones are released for them.
 
+use crate::admin::objections::virtual_ips;
 use hearth_config::Config;
 use hearth_net::{AddressProber, NetworkSnapshot, ProbeEvent, ProbeTarget};
 use hearth_types::{AddressSpec, ResourceId, ResourceSpec};
@@ -52,10 +53,6 @@ pub(super) fn find_own_addresses(old: &Config, new: &Config) -> BTreeSet<Resourc
     let own: BTreeSet<IpAddr> = local.map(|address| address.ip).filter(|ip| added.contains(ip)).collect();
     let specs = new.resources.resources().map(|(_, spec)| spec);
     specs.filter(|spec| spec.address().is_some_and(|it| own.contains(&it.ip))).map(|spec| spec.id.clone()).collect()
-}
-
-fn virtual_ips(config: &Config) -> BTreeSet<IpAddr> {
-    config.resources.resources().filter_map(|(_, spec)| Some(spec.address()?.ip)).collect()
 }
 
 /// Returns a reason if an address is in the network of one interface, but names an interface that is only in other networks.

@@ -1,8 +1,7 @@
-//! The kinds of reload: which texts each one reads, why it may be refused, and whether its resources replace the
-//! cluster's.
+//! The kinds of reload: which texts each one reads, and whether its resources replace the cluster's.
 
 use hearth_api::{ConfigFiles, FileCheck, KeyStep};
-use hearth_controller::{ConfigReview, ReloadPrecedence};
+use hearth_controller::ReloadPrecedence;
 
 /// The edit that is applied to the files before they are parsed.
 #[derive(Clone, Debug)]
@@ -61,42 +60,5 @@ impl ReloadJob {
             _ if self.force => ReloadPrecedence::Always,
             _ => ReloadPrecedence::UnlessOutdated,
         }
-    }
-
-    /// Returns the reasons why the files must not be loaded, one line each. A check only reports these reasons.
-    pub(super) fn refusal_reasons(&self, check: &FileCheck, review: &ConfigReview) -> Vec<String> {
-        let mut refusals =
-            if matches!(self.edit, Some(ConfigEdit::Check(_))) { Vec::new() } else { check.objections.clone() };
-        if self.edit.is_some() || self.force || review.is_stale {
-            return refusals;
-        }
-
-        if !review.undone_changes.is_empty() {
-            refusals.push(format!(
-                "the files on this node were outdated before they were edited, so loading them would undo {}; edit the files of \
-                 a current node and run `hearth apply` there, or use `hearth reload --force`",
-                review.undone_changes.join(", ")
-            ));
-        }
-
-        let remedy = "correct the cause, or use `hearth reload --force`";
-        refusals.extend(review.stranded_groups.iter().map(|clause| format!("{clause}; {remedy}")));
-        refusals.extend(review.unstartable_resources.iter().map(|resource| {
-            let reason = check.unready.get(resource.as_str()).map(|reason| format!("because {reason}"));
-            let reason = reason.as_deref().unwrap_or("which lacks its agent, program or interface");
-            format!(
-                "{resource} cannot start on this node, {reason}, so this change would harm a running \
-                 service; correct the name, or use `hearth reload --force` if other nodes have it"
-            )
-        }));
-
-        let evicting = check.failing_checks.iter().filter(|(name, _)| review.new_checks.contains(name));
-        refusals.extend(evicting.map(|(name, reason)| {
-            format!(
-                "the new check {name} fails on this node ({reason}), and a running group would need it; correct the check, reload a \
-                 node on which it passes first, or use `hearth reload --force`"
-            )
-        }));
-        refusals
     }
 }

@@ -7,6 +7,7 @@ mod trial;
 
 pub(crate) use job::{ConfigEdit, ReloadJob, ReloadOutcome};
 
+use crate::admin::objections::{ReviewScope, find_objections, require_no_objections};
 use crate::admin::versions::edit::{self, config_files, with_files};
 use crate::admin::versions::referenced;
 use crate::config::files::{self, REFUSAL_SUFFIX};
@@ -19,7 +20,7 @@ use crate::os::sys;
 use crate::os::sys::STACK_SIZE;
 use crate::report::log::LogFiles;
 use anyhow::{Context, anyhow};
-use hearth_api::{FileCheck, Reply};
+use hearth_api::{ChangeError, FileCheck, Reply};
 use hearth_config::{AnycastConfig, ClusterConfig, Config, Graph, Sources, changed_settings, reload_refusals};
 use hearth_controller::{ConfigReview, PreflightFailures, ReloadPrecedence};
 use hearth_net::Gate;
@@ -90,9 +91,9 @@ impl LoadedConfig {
         let parsed = hearth_config::parse(&sources, &system);
         let blockers: Vec<_> =
             parsed.diagnostics.iter().filter(|diagnostic| diagnostic.blocks_changes()).cloned().collect();
+        file_check.misspelled = preflight::misspelled_agents(&running.sources, &parsed.diagnostics, &system);
         let (config, notes) = accept_parsed(&sources, parsed).map_err(to_reload_error)?;
-        // Do not refuse edits that come from the cluster: `hearth configure` has checked its own changes, and a node
-        // must accept the file that its cluster has agreed on.
+        // A node must accept the files that its cluster has agreed on.
         let is_unchecked = matches!(edit, None | Some(ConfigEdit::Check(_)));
         if is_unchecked && config.model.rules.digest() != old.model.rules.digest() && !blockers.is_empty() {
             return Err(DaemonError::Configuration(files::render_diagnostics(&sources, &blockers, false)));
@@ -164,9 +165,7 @@ impl LoadedConfig {
         let failed = |error: &dyn std::fmt::Display| {
             DaemonError::Configuration(format!("reading the configuration failed: {error}"))
         };
-        let anycast = running.config.addressing.anycast.clone();
-        let (keys, dirs, graph) =
-            (running.config.keys.clone(), running.dirs.clone(), running.config.model.graph.clone());
+        let (old, dirs) = (running.config.clone(), running.dirs.clone());
 
         let (done, opened) = tokio::sync::oneshot::channel();
         // Use a dedicated thread, so that a read that hangs forever on a dead disk blocks nothing else.
@@ -189,7 +188,7 @@ impl LoadedConfig {
         let mut loaded = loaded?;
 
         if matches!(job.edit, Some(ConfigEdit::Check(_))) || (job.edit.is_none() && !job.force) {
-            let mut failing = try_new_checks(&graph, &anycast, &loaded.config, &dirs).await;
+            let mut failing = try_new_checks(&old.model.graph, &old.addressing.anycast, &loaded.config, &dirs).await;
             // Ignore the checks whose program has not been copied to this node yet.
             let programs = || loaded.file_check.copies.keys().filter_map(|path| path.rsplit('/').next());
             failing.retain(|name, _| programs().all(|program| !name.contains(program)));
@@ -209,7 +208,7 @@ impl LoadedConfig {
         let (reply_tx, reply_rx) = tokio::sync::oneshot::channel();
         to_loop.send(LoopMessage::ReloadQuery(Box::new(ReloadQuery {
             config: loaded.config.clone(),
-            removed_keys: removed_keys(&keys, &loaded.config.keys),
+            removed_keys: removed_keys(&old.keys, &loaded.config.keys),
             failures: loaded.failures.clone(),
             reply_tx,
         })));
@@ -221,17 +220,21 @@ impl LoadedConfig {
                 .unready
                 .insert(id.to_string(), format!("the address belongs to {}", loaded.config.cluster.local));
         }
-        let is_witness = loaded.config.resources.is_witness(&loaded.config.cluster.local);
+        // A reload asks no other node, so it must rely even on a witness.
+        let abstains = loaded.config.resources.is_witness(&loaded.config.cluster.local) && job.edit.is_some();
         let missing = loaded.review.unstartable_resources.iter().map(ToString::to_string).collect();
-        loaded.file_check.missing = (!is_witness).then_some(missing);
+        loaded.file_check.missing = (!abstains).then_some(missing);
         (loaded.file_check.undone, loaded.file_check.is_current) =
             (loaded.review.undone_changes.clone(), loaded.review.is_current);
         loaded.file_check.stranded.clone_from(&loaded.review.stranded_groups);
         loaded.review.is_stale &= loaded.precedence == ReloadPrecedence::UnlessOutdated;
 
-        let refusals = job.refusal_reasons(&loaded.file_check, &loaded.review);
-        if !refusals.is_empty() {
-            return Err(DaemonError::Configuration(refusals.join("\n")));
+        if job.commit && !loaded.file_check.objections.is_empty() {
+            return Err(DaemonError::Configuration(loaded.file_check.objections.join("\n")));
+        }
+        if job.edit.is_none() && !job.force && !loaded.review.is_stale {
+            let refusal = |error: ChangeError| format!("{}\n{}", error.text, error.help.join("\n"));
+            loaded.review_alone(&old).map_err(refusal).map_err(DaemonError::Configuration)?;
         }
 
         if let Some(write) = loaded.write_files.take().filter(|_| job.commit) {
@@ -239,6 +242,22 @@ impl LoadedConfig {
             result.map_err(|error| DaemonError::Configuration(error.to_string()))?;
         }
         Ok(loaded)
+    }
+
+    /// Reviews the change from `old` with the results of this node only.
+    fn review_alone(&self, old: &Config) -> Result<(), ChangeError> {
+        let mut check = self.file_check.clone();
+        // A check may be meant to pass only on other nodes, so it counts only if a running service would need it.
+        let is_served = |line: &&AnycastConfig| old.addressing.anycast.iter().any(|it| it.addresses == line.addresses);
+        let anycast = self.config.addressing.anycast.iter().filter(is_served).flat_map(|line| &line.checks);
+        let needed = Vec::from_iter(anycast.map(|check| &check.attribute).chain(&self.review.new_checks));
+        check.failing_checks.retain(|name, _| needed.contains(&name));
+
+        // If the cluster is running these resources already, this node only catches up.
+        let old = (!self.review.differences.is_empty()).then_some(old);
+        check.misspelled.retain(|_, _| old.is_some());
+        let checks = [(self.config.cluster.local.to_string(), check)];
+        require_no_objections(&find_objections(&checks, old, &self.config), ReviewScope::LocalNode)
     }
 
     /// Returns the parts that the core loop needs in order to switch to this configuration.

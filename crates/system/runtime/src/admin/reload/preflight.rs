@@ -3,9 +3,10 @@
 use super::addresses::find_unusable_addresses;
 use crate::config::files::LocalEnvironment;
 use crate::resources::readiness::drivers::{find_unready_resources, missing_agents};
-use hearth_config::{Config, Environment, HeartbeatPath};
+use hearth_config::{Config, Diagnostic, Environment, HeartbeatPath, Sources};
 use hearth_net::NetworkSnapshot;
 use hearth_types::{ResourceId, ResourceKind, ResourceSpec};
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the resources that could not start here, because their agent or their interface is missing.
@@ -26,6 +27,19 @@ pub(super) fn unstartable_resources(config: &Config, system: &LocalEnvironment) 
         }
     }
     unstartable
+}
+
+/// Returns the title and the advice of each diagnostic about a missing agent whose name resembles an installed one, unless the
+/// `running` files have the same mistake.
+pub(super) fn misspelled_agents(
+    running: &Sources,
+    diagnostics: &[Diagnostic],
+    system: &LocalEnvironment,
+) -> BTreeMap<String, String> {
+    let known = LazyCell::new(|| hearth_config::parse(running, system).diagnostics);
+    let typos = diagnostics.iter().filter(|diagnostic| diagnostic.code == "unknown-script" && diagnostic.fix.is_some());
+    let new_typos = typos.filter(|typo| known.iter().all(|old| old.title != typo.title));
+    new_typos.map(|typo| (typo.title.clone(), typo.advice().to_owned())).collect()
 }
 
 /// Tests the resources that `new` adds or changes, unless they name a file of `copies`, which is not installed yet. Returns the

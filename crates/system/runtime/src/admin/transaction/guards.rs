@@ -1,13 +1,11 @@
-//! Validates new files on every online node, and refuses those that would do harm.
+//! Validates new files on every online node, and refuses a change that could not be installed safely.
 
 use super::cluster::{ClusterClient, poll_until_ok};
 use super::proposal::Proposal;
 use super::transition::Transition;
 use hearth_api::{CONFIG_BYTES_MAX, ChangeError, ConfigFiles, FileCheck};
-use hearth_config::{Config, NodeListChange};
+use hearth_config::NodeListChange;
 use hearth_types::NodeName;
-use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::time::Duration;
 
 /// The time for which a change waits for the verdict on the previous one.
@@ -31,76 +29,6 @@ pub(super) fn validate_files(
         return Err(error.help("undo the edit and use `hearth key rotate`, or load it with `hearth reload`"));
     }
     Ok(checks)
-}
-
-/// Refuses a change that is most likely a mistake. The first of `checks` must be that of the local node.
-pub(super) fn reject_risky_change(checks: &[(String, FileCheck)], is_rollback: bool) -> Result<(), ChangeError> {
-    let refusal = |text: String, help: String| Err(ChangeError::refused(text).help(format!("{help}, or add --force")));
-    if let Some((local, check)) = checks.first().filter(|(_, check)| !is_rollback && !check.undone.is_empty()) {
-        let current = checks.iter().find(|(_, check)| check.is_current).map_or("a current node", |(node, _)| node);
-        let text = format!("the files on {local} are outdated, and would undo {}", check.undone.join(", "));
-        return refusal(text, format!("make the change on {current} and run `hearth apply` there"));
-    }
-
-    if let Some((_, check)) = checks.first().filter(|(_, check)| !check.stranded.is_empty()) {
-        return refusal(check.stranded.join("\n"), "correct the cause".to_owned());
-    }
-    if let Some((node, reason)) = checks.iter().find_map(|(node, check)| Some((node, check.broken_script.as_ref()?))) {
-        return refusal(format!("an edited script fails on {node}: {reason}"), "correct the script".to_owned());
-    }
-
-    let mut missing = checks.iter().filter_map(|(_, check)| check.missing.as_ref());
-    let missing_on_first = missing.next().into_iter().flatten();
-    if let Some(resource) = missing_on_first.into_iter().find(|id| missing.clone().all(|others| others.contains(id))) {
-        let problem = match checks.iter().find_map(|(_, check)| check.unready.get(resource)) {
-            Some(reason) => format!("no online node can start {resource} ({reason})"),
-            None => format!("no online node has the agent, program or interface of {resource}"),
-        };
-        let text = format!("{problem}, so this change would harm a running service");
-        return refusal(text, "correct the mistake or install what is missing".to_owned());
-    }
-
-    let mut failing =
-        checks.iter().filter(|(_, check)| check.missing.is_some()).map(|(_, check)| &check.failing_checks);
-    let mut failing_on_first = failing.next().into_iter().flatten();
-    if let Some((name, reason)) =
-        failing_on_first.find(|(name, _)| failing.clone().all(|others| others.contains_key(*name)))
-    {
-        let text = format!("the new check {name} fails on every online node ({reason}), so its group could not run");
-        return refusal(text, "correct the check or start what it tests".to_owned());
-    }
-    Ok(())
-}
-
-/// Refuses a change that removes a virtual IP which a check still tests. The check is not restarted, so it would fail only after
-/// the time for a revert, and then take its group down on every node.
-pub(super) fn reject_outdated_checks(old: &Config, new: &Config) -> Result<(), ChangeError> {
-    let virtual_ips = |config: &Config| -> BTreeSet<IpAddr> {
-        config.resources.resources().filter_map(|(_, spec)| Some(spec.address()?.ip)).collect()
-    };
-    let removed = &virtual_ips(old) - &virtual_ips(new);
-    let members = new.resources.resources().filter(|(_, spec)| spec.is_check());
-    let members = members.map(|(_, spec)| (spec.id.as_str(), spec.args.join("::")));
-    let node_checks = new.model.graph.checks().values().flatten().map(|check| &check.attribute);
-    let others = node_checks.chain(new.readiness_tests.values().flatten()).map(|word| (word.as_str(), word.clone()));
-    for (name, command) in members.chain(others) {
-        if let Some(ip) = removed.iter().find(|ip| names_address(&command, **ip)) {
-            let text = format!("this change removes {ip}, but {} still tests that address", crate::secrets::mask(name));
-            return Err(ChangeError::refused(text).help("change the check too, or add --force"));
-        }
-    }
-    Ok(())
-}
-
-/// Returns true if `text` contains `ip`, and not only as a part of a longer address or name.
-fn names_address(text: &str, ip: IpAddr) -> bool {
-    let (text, ip) = (text.to_ascii_lowercase(), ip.to_string());
-    let continues = |character: char| character.is_ascii_alphanumeric() || character == '.';
-    text.match_indices(&ip).any(|(at, _)| {
-        let after = &text[at + ip.len()..];
-        let has_more_groups = ip.contains(':') && after.starts_with(':') && !after.starts_with("::");
-        !text[..at].ends_with(continues) && !after.starts_with(continues) && !has_more_groups
-    })
 }
 
 /// Fails if any node refuses the files, and reports the reasons of the first such node.
@@ -158,22 +86,4 @@ pub(super) fn await_earlier_verdict(cluster: &ClusterClient<'_>) -> Result<(), C
         Ok(if cluster.reopen()?.history.is_verifying { Err(error) } else { Ok(()) })
     };
     poll_until_ok(VERDICT_TIMEOUT, has_verdict)?
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_address_is_found_only_as_a_whole() {
-        let names = |text, ip: &str| names_address(text, ip.parse().unwrap());
-        for text in ["tcp::10.0.0.5::80", "http://10.0.0.5:8080/", "dig::@10.0.0.5", "--host=10.0.0.5"] {
-            assert!(names(text, "10.0.0.5"), "{text}");
-        }
-        for text in ["http://10.0.0.50/", "110.0.0.5", "10.0.0.5.example.org"] {
-            assert!(!names(text, "10.0.0.5"), "{text}");
-        }
-        assert!(names("http://[2001:DB8::5]:80/", "2001:db8::5") && names("ping::2001:db8::5::-c1", "2001:db8::5"));
-        assert!(!names("2001:db8::5:1", "2001:db8::5") && !names("2001:db8::5a", "2001:db8::5"));
-    }
 }

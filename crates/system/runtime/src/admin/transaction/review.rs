@@ -1,12 +1,10 @@
 //! Validates a proposal on every node, and works out how it is installed and how it would be undone.
 
 use super::cluster::ClusterClient;
-use super::guards::{
-    await_earlier_verdict, check_transition, reject_outdated_checks, reject_risky_change, require_nodes_accept,
-    validate_files,
-};
+use super::guards::{await_earlier_verdict, check_transition, require_nodes_accept, validate_files};
 use super::proposal::{Proposal, ProposalKind};
 use super::transition::{Transition, node_changes, plan_transition, require_matching_settings};
+use crate::admin::objections::{Objection, ReviewScope, find_objections, require_no_objections};
 use crate::admin::versions::referenced::attach_unedited_copies;
 use crate::admin::versions::variants::ClusterFiles;
 use hearth_api::{ChangeError, ChangeFlags, ChangeReview, ConfigFiles, FileCheck};
@@ -107,9 +105,11 @@ impl ReviewedChange {
         let (ChangeReview { history, files, previous, checks, .. }, new) = (&self.review, &self.config);
         let node_changes = node_changes(cluster, [previous, files]);
         let old = cluster.parse_as(&history.local, previous);
+        let is_rollback = matches!(kind, ProposalKind::Rollback(_));
         if !options.force {
-            reject_risky_change(checks, matches!(kind, ProposalKind::Rollback(_)))?;
-            old.as_ref().map_or(Ok(()), |old| reject_outdated_checks(old, new))?;
+            let mut objections = find_objections(checks, old.as_ref(), new);
+            objections.retain(|objection| !(is_rollback && matches!(objection, Objection::OutdatedFiles { .. })));
+            require_no_objections(&objections, ReviewScope::OnlineNodes)?;
             require_matching_settings(&node_changes)?;
         }
         // The `ucast` lines of a node that joins or has left concern no member.
@@ -134,7 +134,7 @@ impl ReviewedChange {
         let wants_revert = is_guarded && old.as_ref().is_none_or(|old| config_digests(old).1 != config_digests(new).1);
         self.may_revert = wants_revert && !has_other_steps;
         let ends_verification = history.is_verifying && (!self.may_revert || transition.is_some());
-        if ends_verification && is_guarded && !matches!(kind, ProposalKind::Rollback(_)) {
+        if ends_verification && is_guarded && !is_rollback {
             await_earlier_verdict(cluster)?;
         }
 
