@@ -58,16 +58,23 @@ fn run_configure(dir: &Path, socket: &Path, args: &[&str]) -> (Option<i32>, Stri
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
-/// Harm: a typo is distributed to all nodes, and the service cannot run on any of them.
+/// Harm: an error points to a line of resources.crm, and the operator cannot find it in their own file.
 #[test]
-fn a_mistyped_agent_is_refused_before_any_file_changes() {
-    let dir = config_dir("primitive old lsb:webservr\n");
-    let add = |args: &[&str]| run_configure(dir.path(), Path::new("/nonexistent"), &[&["add", "--yes"], args].concat());
-    let (code, output) = add(&["primitive", "web", "lsb:websever"]);
-    assert!(code == Some(6) && output.contains("did you mean `webserver`?"), "{code:?}: {output}");
-    // The typo that was already in the file does not block this command.
-    let (code, output) = add(&["primitive", "web", "lsb:webserver"]);
-    assert!(code != Some(6) && output.contains("hearthd is not running"), "{code:?}: {output}");
+fn an_error_has_its_position_in_the_loaded_file() {
+    let device = "primitive switch stonith:fence_mock params pcmk_host_list=h2\n";
+    let dir = config_dir(device);
+    let file = dir.path().join("new.crm");
+    for (text, expected) in [
+        (format!("{device}primitive a lsb:webserver\nlocation l b 5: h1\n"), "new.crm:3:12: "),
+        (device.replace("h2", "h1"), "new.crm:1:1: the fence device switch differs"),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        for command in ["load", "diff"] {
+            let (code, output) =
+                run_configure(dir.path(), Path::new("/nonexistent"), &[command, file.to_str().unwrap()]);
+            assert!(code == Some(6) && output.contains(expected), "{command}: {code:?}: {output}");
+        }
+    }
 }
 
 /// Harm: during an upgrade, operators confirm a change because they are wrongly told that nothing will stop.
@@ -124,18 +131,6 @@ fn a_group_of_existing_primitives_can_be_added() {
     let dir = config_dir("primitive a lsb:webserver\nprimitive b lsb:webserver\n");
     let (code, output) =
         run_configure(dir.path(), Path::new("/nonexistent"), &["add", "--yes", "group", "both", "a", "b"]);
-    assert!(code != Some(6) && output.contains("hearthd is not running"), "{code:?}: {output}");
-}
-
-/// Harm: an option that the daemon ignores stays in the file, and the operator keeps relying on it.
-#[test]
-fn a_refused_option_blocks_a_change_until_it_is_removed() {
-    let dir = config_dir("primitive a lsb:webserver meta critical=false\n");
-    let add =
-        |id| run_configure(dir.path(), Path::new("/nonexistent"), &["add", "--yes", "primitive", id, "lsb:webserver"]);
-    let (code, output) = add("b");
-    assert!(code == Some(6) && output.contains("`critical=false` is not supported"), "{code:?}: {output}");
-    let (code, output) = add("a");
     assert!(code != Some(6) && output.contains("hearthd is not running"), "{code:?}: {output}");
 }
 

@@ -68,7 +68,10 @@ fn change_reaches_the_files_of_all_nodes_or_of_none() {
 
     testbed.cluster.run_hearth("b", &["stop"]).unwrap();
     let (code, message) = load_crm(&testbed, "a", VIP_CRM, &[]);
-    assert!(code == Some(0) && message.contains("offline, and will be updated on return: b"), "{code:?}: {message}");
+    assert!(
+        code == Some(0) && message.contains("b is offline, and gets the files when it returns"),
+        "{code:?}: {message}"
+    );
     testbed.cluster.start("b").unwrap();
     wait_for_files(&testbed, &["vip "], &["vip51", "vip52"]);
 }
@@ -139,4 +142,5 @@ fn each_node_keeps_its_own_fence_device() {
     assert_eq!(code, Some(0), "{message}");
     wait_for_files(&testbed, &["vip ", "vip51"], &[]);
     assert!(["a", "b"].iter().all(|node| read_crm(&testbed, node).contains(&device(node))));
+    assert!(!message.contains("secret-of"), "{message}");
 }

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// The request of `hearth apply` or `hearth rollback`.
+/// The request of `hearth apply`, `rollback` or `configure`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ChangeRequest {
     /// The origin of the new files.
@@ -26,6 +26,13 @@ pub enum ChangeSource {
     Files(ConfigFiles),
     /// The version with this number, or the one before the latest change that has not been undone.
     Version(Option<u64>),
+    /// The running files with another resources.crm. Each node keeps its fence devices, and no edited script is copied.
+    Resources {
+        /// The digest of the text on which the edit is based.
+        before: u64,
+        /// The new text, without fence devices.
+        text: String,
+    },
 }
 
 /// The options that all changes share.
@@ -66,6 +73,19 @@ pub struct ChangeReview {
     pub fingerprint: String,
     /// The number of the new version, once it is installed.
     pub installed: Option<u64>,
+}
+
+impl ChangeReview {
+    /// Removes the contents of all files, for a user who may not read their passwords.
+    pub fn withhold_files(&mut self) {
+        (self.files, self.previous, self.running) = Default::default();
+        self.checks.iter_mut().for_each(|(_, check)| (check.equivalent_files, check.copies) = Default::default());
+    }
+
+    /// Returns false after [`ChangeReview::withhold_files`].
+    pub fn has_files(&self) -> bool {
+        !self.running.is_empty()
+    }
 }
 
 /// The reason why a change was refused, or has failed.

@@ -88,7 +88,8 @@ pub enum Request {
         /// If true, the request is refused unless a new configuration version could be committed now.
         for_change: bool,
     },
-    /// Reviews or installs a change of the files of all nodes. Only for root. The runtime answers with [`crate::Reply::Change`].
+    /// Reviews or installs a change of the files of all nodes. Only for root, unless its source is
+    /// [`crate::ChangeSource::Resources`]. The runtime answers with [`crate::Reply::Change`].
     Change {
         /// The files and the options.
         change: Box<crate::ChangeRequest>,
@@ -168,19 +169,6 @@ pub enum Request {
         to: Option<String>,
         /// Delays the reply until the move is complete.
         wait: bool,
-    },
-    /// Replaces the text of resources.crm on all nodes.
-    Rewrite {
-        /// The digest of the text on which the edit is based.
-        before: u64,
-        /// The new text, without fence devices.
-        text: String,
-        /// The text on which the edit is based. It is restored if a group that is running fails with the new text.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        previous: Option<String>,
-        /// True to skip the guards against likely mistakes.
-        #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-        force: bool,
     },
     /// Begins or ends maintenance, which suspends monitors and recovery.
     Maintenance {

@@ -37,6 +37,8 @@ pub(crate) struct CliError {
     pub(crate) help: Vec<String>,
     /// True if the daemon is running but did not respond in time.
     pub(crate) is_timeout: bool,
+    /// True if nothing was changed because another change of the configuration came first.
+    pub(crate) is_overtaken: bool,
 }
 
 impl From<ChangeError> for CliError {
@@ -46,13 +48,13 @@ impl From<ChangeError> for CliError {
             ChangeErrorKind::NoQuorum => Exit::NoQuorum,
             ChangeErrorKind::Overtaken | ChangeErrorKind::Failed => Exit::Error,
         };
-        CliError { help, ..CliError::new(exit, text) }
+        CliError { help, is_overtaken: kind == ChangeErrorKind::Overtaken, ..CliError::new(exit, text) }
     }
 }
 
 impl CliError {
     pub(crate) fn new(exit: Exit, text: impl Into<String>) -> CliError {
-        CliError { exit, text: text.into(), help: Vec::new(), is_timeout: false }
+        CliError { exit, text: text.into(), help: Vec::new(), is_timeout: false, is_overtaken: false }
     }
 
     /// Creates an error whose message is that of `error`, followed by its causes.

@@ -60,7 +60,6 @@ impl Node {
             Request::Reload { .. }
             | Request::Files { .. }
             | Request::Change { .. }
-            | Request::Rewrite { .. }
             | Request::NodeAdd { .. }
             | Request::NodeRemove { .. } => {
                 // The driver reads the files, so it answers these requests itself and never passes them on.

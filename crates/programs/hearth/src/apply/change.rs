@@ -29,6 +29,8 @@ pub(super) fn review_and_install(
     // This fails sooner than the transaction if the daemon hangs.
     ClusterClient::open(socket, true)?;
 
+    // Like `crm configure` and `pcs`, `hearth configure` succeeds without waiting for new resources to start.
+    let awaits_plan = !matches!(source, ChangeSource::Resources { .. });
     let flags = ChangeFlags { force: options.force, no_revert: options.no_revert };
     let request = ChangeRequest { source, comment, options: flags, confirmed: None };
     let review = submit(socket, request.clone())?;
@@ -60,7 +62,7 @@ pub(super) fn review_and_install(
     let review = submit(socket, ChangeRequest { confirmed: Some(review.fingerprint), ..request })?;
     let outcome = if preview.restart_reasons.is_empty() {
         observer.wait_for_outcome(
-            Some(&preview.plan.started_groups),
+            awaits_plan.then_some(&preview.plan.started_groups),
             Duration::from_secs(options.timeout),
             !options.json,
         )?

@@ -14,8 +14,8 @@ mod verify;
 
 pub(crate) use history::show_history;
 pub(crate) use keys::rotate_key;
-pub(crate) use verify::ChangeObserver;
 
+use crate::configure;
 use crate::error::{CliError, Exit};
 use clap::{Args, Subcommand};
 use hearth_api::ChangeSource;
@@ -24,6 +24,9 @@ use std::path::{Path, PathBuf};
 
 /// The default directory of the configuration files.
 pub(crate) const DEFAULT_CONFIG_DIR: &str = "/etc/ha.d";
+
+/// The default time for which a command waits for the resources. The cluster continues to verify the change afterwards.
+const DEFAULT_TIMEOUT_SECS: u64 = 300;
 
 const EXIT_CODES_HELP: &str = "Exit codes: 0 something was changed (or would be, with --dry-run), 1 nothing was changed, \
 2 the change failed, 5 no quorum, 6 the files were refused.";
@@ -68,7 +71,7 @@ struct ChangeOptions {
     #[arg(long, short, value_name = "DIR", default_value = DEFAULT_CONFIG_DIR)]
     directory: PathBuf,
     /// Wait at most this many seconds for the resources to start and stop
-    #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(long, value_name = "SECONDS", default_value_t = DEFAULT_TIMEOUT_SECS, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     timeout: u64,
 }
 
@@ -101,6 +104,18 @@ pub(crate) fn apply_config(socket: &Path, options: &ApplyOptions) -> Result<Exit
 /// Applies the files of an earlier version again.
 pub(crate) fn roll_back_config(socket: &Path, options: &RollbackOptions) -> Result<Exit, CliError> {
     change::review_and_install(socket, ChangeSource::Version(options.version), None, &options.change)
+}
+
+/// Installs the resources.crm that `hearth configure` has edited.
+pub(crate) fn install_resources(
+    socket: &Path,
+    source: ChangeSource,
+    options: &configure::ChangeOptions,
+) -> Result<Exit, CliError> {
+    let configure::ChangeOptions { directory, yes, force, no_revert } = options.clone();
+    let timeout = DEFAULT_TIMEOUT_SECS;
+    let options = ChangeOptions { directory, yes, force, no_revert, timeout, dry_run: false, json: false };
+    change::review_and_install(socket, source, None, &options)
 }
 
 fn read_sources(directory: &Path) -> Result<hearth_config::Sources, CliError> {

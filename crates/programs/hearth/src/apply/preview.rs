@@ -28,15 +28,8 @@ pub(super) struct ChangePreview {
 impl ChangePreview {
     pub(super) fn new(socket: &Path, directory: &Path, review: &ChangeReview) -> Result<ChangePreview, CliError> {
         let ChangeReview { history, files, previous, running, checks, .. } = review;
-        let sources = Sources { nodeinfo: Some(history.local.clone()), ..super::read_sources(directory)? };
-        let parse =
-            |texts| hearth_config::parse(&with_files(&sources, texts), &files::LocalEnvironment::new(directory)).config;
-        let config = parse(files)
-            .ok_or_else(|| CliError::new(Exit::Configuration, "the files have errors; `hearth check` shows them"))?;
-        let with_other_nodes = parse(previous).filter(|old| old.cluster.nodes != config.cluster.nodes);
-
         let restart_reasons = checks.iter().flat_map(|(_, check)| check.needs_restart.clone()).collect();
-        Ok(ChangePreview {
+        let mut preview = ChangePreview {
             warnings: distinct_warnings(checks),
             diff: render_diffs(running, files) + &script_diffs(previous, files, ("running", "new")),
             copies: review.copies.iter().map(|(path, nodes)| format!("{path} to {}", nodes.join(", "))).collect(),
@@ -45,11 +38,25 @@ impl ChangePreview {
                 .iter()
                 .flat_map(|step| [format!("1. {step}"), "2. the new files".to_owned()])
                 .collect(),
-            plan: ChangePlan::compute(socket, directory, &config, &review.copies)?,
-            failover: with_other_nodes.map(|old| compare_failover(&old, &config).lines).unwrap_or_default(),
+            plan: ChangePlan::unknown("only root may see the plan"),
+            failover: Vec::new(),
             notes: caveats(review, &restart_reasons),
             restart_reasons,
-        })
+        };
+        if !review.has_files() {
+            return Ok(preview);
+        }
+
+        let sources = Sources { nodeinfo: Some(history.local.clone()), ..super::read_sources(directory)? };
+        let parse =
+            |texts| hearth_config::parse(&with_files(&sources, texts), &files::LocalEnvironment::new(directory)).config;
+        let config = parse(files)
+            .ok_or_else(|| CliError::new(Exit::Configuration, "the files have errors; `hearth check` shows them"))?;
+        preview.plan = ChangePlan::compute(socket, directory, &config, &review.copies)?;
+        if let Some(old) = parse(previous).filter(|old| old.cluster.nodes != config.cluster.nodes) {
+            preview.failover = compare_failover(&old, &config).lines;
+        }
+        Ok(preview)
     }
 
     pub(super) fn text(&self) -> String {

@@ -21,7 +21,7 @@ const NEW_LINK_GRACE: Duration = Duration::from_secs(5);
 const PROGRESS_DELAY: Duration = Duration::from_secs(1);
 
 /// Observes the effects of a change, by comparison with the state of the cluster just before it.
-pub(crate) struct ChangeObserver<'a> {
+pub(super) struct ChangeObserver<'a> {
     socket: &'a Path,
     status_before: Status,
     last_revert: Option<(u64, String)>,
@@ -40,17 +40,17 @@ fn dead_links(status: &Status) -> BTreeSet<(&str, &str)> {
 }
 
 /// The state of the resources after a change.
-pub(crate) struct ChangeOutcome {
+pub(super) struct ChangeOutcome {
     /// The first line of the status.
-    pub(crate) summary: String,
+    pub(super) summary: String,
     /// The reason why the resources did not reach their planned state, or `None` if they did.
-    pub(crate) problem: Option<String>,
+    pub(super) problem: Option<String>,
     /// True if the cluster has restored the previous configuration because of the problem.
-    pub(crate) is_reverted: bool,
+    pub(super) is_reverted: bool,
 }
 
 impl<'a> ChangeObserver<'a> {
-    pub(crate) fn before_change(socket: &'a Path) -> Result<ChangeObserver<'a>, CliError> {
+    pub(super) fn before_change(socket: &'a Path) -> Result<ChangeObserver<'a>, CliError> {
         let last_revert = ClusterClient::open(socket, false)?.history.last_revert;
         Ok(ChangeObserver {
             socket,
@@ -73,7 +73,7 @@ impl<'a> ChangeObserver<'a> {
 
     /// Waits until the cluster has kept or reverted the change. If `planned` is given, also waits for the planned
     /// groups and for the groups that were running before the change. All other groups are ignored.
-    pub(crate) fn wait_for_outcome(
+    pub(super) fn wait_for_outcome(
         &self,
         planned: Option<&BTreeSet<String>>,
         timeout: Duration,

@@ -1,58 +1,33 @@
-//! `hearth configure load`, `edit` and `diff`: check a changed text, show its plan, and distribute it to all nodes at
-//! once. If another operator changes the file first, the two changes are merged.
+//! The subcommands of `hearth configure` that change resources.crm: they produce the new text, and have the daemon review and
+//! install it. If another operator changes the file first, the two changes are merged.
 
 use super::masks::{mask_secrets, restore_secrets};
-use super::merge::{DifferenceKind, ObjectDifference, diff_objects, three_way_merge};
-use super::text::{ObjectKey, merge_update, object_lines, replace_objects};
+use super::merge::{diff_objects, three_way_merge};
+use super::text::{merge_update, object_lines, replace_objects};
 use super::{ChangeOptions, read_sources};
-use crate::apply::ChangeObserver;
-use crate::connection::{Connection, ReceiveOutcome, print_reply};
 use crate::error::{CliError, Exit};
-use crate::output::{ask_confirmation, write_stdout};
+use crate::output::{format_section, write_stdout};
 use crate::plan::ChangePlan;
-use hearth_api::{Reply, Request};
-use hearth_config::{
-    Config, Diagnostic, FileKind, Level, Sources, crm_digest, find_changed_device, parse, without_devices,
-};
+use hearth_api::ChangeSource;
+use hearth_config::{FileKind, Level, Sources, crm_digest, find_changed_device, parse, without_devices};
 use hearth_display::sanitize;
-use hearth_runtime::files;
-use std::collections::BTreeMap;
-use std::fs::OpenOptions;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use hearth_runtime::{files, poll_until_ok};
+use std::path::Path;
+use std::time::Duration;
 
-/// The maximum time for the nodes to write and reload their files.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The time that the command waits for the groups that the change restarts. The cluster continues to verify the change
-/// afterwards.
-const VERIFY_TIMEOUT: Duration = Duration::from_secs(300);
 /// The time for which each attempt waits for another operator's change to reach this node's file.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of submissions while other operators keep changing the file.
 const MAX_ATTEMPTS: usize = 10;
-/// The code of warnings about settings that hearthd does not implement. They are shown with every change, even if they
-/// are not new.
-const UNIMPLEMENTED_CODE: &str = "not-yet";
 const CONCURRENT_CHANGE_MESSAGE: &str = "resources.crm was changed by someone else in the meantime";
 
 /// A pending change of resources.crm.
-struct CrmChange<'a> {
-    socket: &'a Path,
-    directory: &'a Path,
+pub(super) struct CrmChange {
     /// The name by which diagnostics refer to the new text.
-    source_name: String,
+    pub(super) source_name: String,
     /// The text of resources.crm on which the change is based.
-    old_text: String,
-    new_text: String,
-}
-
-/// The result of checking the configuration with the new text.
-struct CheckedChange {
-    config: Config,
-    /// The warnings to show for the new text.
-    warnings: Vec<String>,
+    pub(super) old_text: String,
+    pub(super) new_text: String,
 }
 
 /// Returns the name of a file and its text in crm syntax. XML is translated.
@@ -65,24 +40,29 @@ fn read_as_crm(path: &Path) -> Result<(String, String), CliError> {
 }
 
 pub(super) fn load_file(socket: &Path, file: &Path, update: bool, options: &ChangeOptions) -> Result<Exit, CliError> {
-    let change = CrmChange::from_file(socket, file, update, &options.directory)?;
-    change.confirm_and_apply(options, file != Path::new("-"))
+    CrmChange::from_text(read_as_crm(file)?, update, &options.directory)?.install(socket, options)
 }
 
+/// Shows the plan for loading a file. It asks no other node, so that it also works without quorum.
 pub(super) fn diff_file(socket: &Path, file: &Path, update: bool, directory: &Path) -> Result<Exit, CliError> {
-    let change = CrmChange::from_file(socket, file, update, directory)?;
-    let checked = change.check_config()?;
-    if change.show_plan(&checked)?.is_none() {
-        write_stdout("nothing differs\n")?;
+    let change = CrmChange::from_text(read_as_crm(file)?, update, directory)?;
+    if !change.show_differences()? {
+        return write_stdout("nothing differs\n").map(|_| Exit::Success);
     }
-    Ok(Exit::Success)
+
+    let sources = Sources { crm: Some(change.new_text), ..read_sources(directory)? };
+    let mut parsed = parse(&sources, &files::LocalEnvironment::new(directory));
+    parsed.diagnostics.retain(|diagnostic| diagnostic.file == FileKind::Crm || diagnostic.level == Level::Error);
+    eprint!("{}", files::render_diagnostics(&sources, &parsed.diagnostics, false));
+    let config = parsed.config.filter(|_| !parsed.diagnostics.iter().any(|diagnostic| diagnostic.blocks_changes()));
+    let config = config.ok_or_else(|| CliError::new(Exit::Configuration, "the files would have errors"))?;
+    write_stdout(&ChangePlan::compute(socket, directory, &config, &[])?.text()).map(|_| Exit::Success)
 }
 
 /// Adds a definition, or replaces the definition with the same name.
 pub(super) fn add_definition(socket: &Path, arguments: &[String], options: &ChangeOptions) -> Result<Exit, CliError> {
     let text = super::text::join_arguments(arguments) + "\n";
-    CrmChange::from_text(socket, ("definition".to_owned(), text), true, &options.directory)?
-        .confirm_and_apply(options, true)
+    CrmChange::from_text(("definition".to_owned(), text), true, &options.directory)?.install(socket, options)
 }
 
 /// Removes definitions, and the constraints that refer to them.
@@ -95,8 +75,7 @@ pub(super) fn remove_definitions(socket: &Path, ids: &[String], options: &Change
 
     let new_text = replace_objects(&old_text, removed.into_iter().map(|key| (key, None)).collect(), &[]);
     let source_name = "resources.crm after the removal".to_owned();
-    CrmChange { socket, directory: &options.directory, source_name, old_text, new_text }
-        .confirm_and_apply(options, true)
+    CrmChange { source_name, old_text, new_text }.install(socket, options)
 }
 
 /// Sets the target-role of a resource, group or clone.
@@ -115,108 +94,23 @@ pub(super) fn set_role(socket: &Path, id: &str, role: &str, directory: &Path) ->
         CliError::new(Exit::Negative, text)
             .help("resources in haresources have no target-role; use `hearth resource stop` or `hearth resource start`")
     })?;
-    let change = CrmChange { socket, directory, source_name: "resources.crm".to_owned(), old_text, new_text };
-    change.confirm_and_apply(
-        &ChangeOptions { directory: directory.to_owned(), yes: true, force: false, no_revert: false },
-        true,
-    )
+    let options = ChangeOptions { directory: directory.to_owned(), yes: true, force: false, no_revert: false };
+    CrmChange { source_name: "resources.crm".to_owned(), old_text, new_text }.install(socket, &options)
 }
 
-/// Opens the whole text, or only the definitions named in `ids`, in the operator's editor, and applies the result.
-pub(super) fn edit_definitions(socket: &Path, ids: &[String], options: &ChangeOptions) -> Result<Exit, CliError> {
-    let old_text = read_sources(&options.directory)?.crm.unwrap_or_default();
-    let keys: Vec<ObjectKey> = super::text::parse_objects(&old_text).into_iter().map(|(key, _)| key).collect();
-    let is_named = |key: &&ObjectKey| ids.iter().any(|id| key.rsplit(' ').next() == Some(id.as_str()));
-    let chosen: Vec<ObjectKey> = keys.iter().filter(is_named).cloned().collect();
-    if let Some(id) = ids.iter().find(|id| !chosen.iter().any(|key| key.rsplit(' ').next() == Some(id.as_str()))) {
-        return Err(CliError::new(Exit::Negative, format!("resources.crm does not define {}", sanitize(id))));
-    }
-
-    let selection: String = chosen.iter().map(|key| object_lines(&old_text, key)).collect();
-    let original: &str = if ids.is_empty() { &old_text } else { &selection };
-    let (edited, path) = run_editor(original)?;
-    let is_modified = edited != original;
-    let new_text = if ids.is_empty() {
-        edited
-    } else {
-        // Definitions that were deleted from the selection are removed, and new ones are added.
-        let removed: BTreeMap<ObjectKey, Option<String>> = chosen.into_iter().map(|key| (key, None)).collect();
-        let kept = super::text::parse_objects(&edited);
-        let removed =
-            removed.into_iter().filter(|(key, _)| !kept.iter().any(|(kept_key, _)| kept_key == key)).collect();
-        merge_update(&replace_objects(&old_text, removed, &[]), &edited)
-    };
-
-    let mut change = CrmChange {
-        socket,
-        directory: &options.directory,
-        source_name: "resources.crm".to_owned(),
-        old_text,
-        new_text,
-    };
-    let result = change.restore_masks().and_then(|()| change.confirm_and_apply(options, true));
-    if result.is_err() && is_modified {
-        // Keep the file, or a single typo would discard all of the operator's work.
-        let update = if ids.is_empty() { "" } else { "--update " };
-        let remedy = format!(
-            "your edits are saved in {0}; correct them, then run `hearth configure load {update}{0}`",
-            path.display()
-        );
-        return result.map_err(|error| error.help(remedy));
-    }
-
-    let _ = std::fs::remove_file(&path);
-    result
-}
-
-/// Runs the operator's editor on a text. Returns the edited text and the temporary file that holds it.
-fn run_editor(text: &str) -> Result<(String, PathBuf), CliError> {
-    let path = std::env::temp_dir().join(format!("resources-{}.crm", std::process::id()));
-    let failed = |error: std::io::Error| CliError::new(Exit::Error, format!("cannot edit {}: {error}", path.display()));
-    // The mode keeps other users from reading the file, and `create_new` refuses a file or symlink that already exists.
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path).map_err(failed)?;
-    file.write_all(text.as_bytes()).map_err(failed)?;
-
-    let editor = ["VISUAL", "EDITOR"].iter().filter_map(std::env::var_os).find(|editor| !editor.is_empty());
-    let editor = editor.unwrap_or_else(|| "vi".into());
-
-    // An editor may be written with options: `code --wait`.
-    let mut shell = std::process::Command::new("/bin/sh");
-    shell.arg("-c").arg(format!("{} \"$1\"", editor.to_string_lossy())).arg("sh").arg(&path);
-    let status = shell.status();
-
-    let edited = std::fs::read(&path).and_then(|bytes| files::decode_text(&bytes).map_err(std::io::Error::other));
-    if !status.as_ref().is_ok_and(|status| status.success()) {
-        let _ = std::fs::remove_file(&path);
-        status.map_err(failed)?;
-        let error = CliError::new(Exit::Negative, "the editor failed: nothing was changed");
-        return Err(error.help("set EDITOR to another editor"));
-    }
-    Ok((edited.map_err(failed)?, path))
-}
-
-impl<'a> CrmChange<'a> {
-    fn from_file(socket: &'a Path, file: &Path, update: bool, directory: &'a Path) -> Result<CrmChange<'a>, CliError> {
-        CrmChange::from_text(socket, read_as_crm(file)?, update, directory)
-    }
-
+impl CrmChange {
     /// Creates a change from a named text. If `update` is true, the text is merged into the current file instead of
     /// replacing it.
-    fn from_text(
-        socket: &'a Path,
-        (source_name, text): (String, String),
-        update: bool,
-        directory: &'a Path,
-    ) -> Result<CrmChange<'a>, CliError> {
+    fn from_text((source_name, text): (String, String), update: bool, directory: &Path) -> Result<CrmChange, CliError> {
         let old_text = read_sources(directory)?.crm.unwrap_or_default();
         crate::crm_file::collect_secrets(&text);
-        let mut change = CrmChange { socket, directory, source_name, old_text, new_text: text };
+        let mut change = CrmChange { source_name, old_text, new_text: text };
         change.restore_masks()?;
 
         if update {
             // Before merging, report the errors that do not depend on other definitions. At this point their positions
             // still refer to the operator's file.
-            change.check_syntax()?;
+            change.check_syntax(&["no-resource", "no-template"])?;
             change.new_text = merge_update(&change.old_text, &change.new_text);
             change.source_name = "resources.crm after the change".to_owned();
         }
@@ -224,7 +118,7 @@ impl<'a> CrmChange<'a> {
     }
 
     /// Replaces the masks that `hearth configure show` printed with the current values.
-    fn restore_masks(&mut self) -> Result<(), CliError> {
+    pub(super) fn restore_masks(&mut self) -> Result<(), CliError> {
         self.new_text = restore_secrets(&self.new_text, &self.old_text).map_err(|unknown| {
             let line_index = hearth_crm::LineIndex::new(&self.new_text);
             for mask in &unknown {
@@ -240,16 +134,12 @@ impl<'a> CrmChange<'a> {
         Ok(())
     }
 
-    fn sources(&self) -> Result<Sources, CliError> {
-        Ok(Sources { crm: Some(self.new_text.clone()), ..read_sources(self.directory)? })
-    }
-
-    /// Reports the errors in the new text that do not depend on other definitions, and fails if there are any.
-    fn check_syntax(&self) -> Result<(), CliError> {
-        let (_, diagnostics) = hearth_crm::read(&self.new_text);
-        let reference_errors = ["no-resource", "no-template"];
-        let errors = diagnostics.iter().filter(|diagnostic| diagnostic.level == hearth_crm::Level::Error);
-        let errors: Vec<_> = errors.filter(|diagnostic| !reference_errors.contains(&diagnostic.code)).collect();
+    /// Reports the syntax errors that the new text adds, except those with the `ignored` codes, and fails if there are any. The
+    /// daemon would find them too, but it does not know their positions in the operator's file.
+    fn check_syntax(&self, ignored: &[&str]) -> Result<(), CliError> {
+        let [known, mut errors] = [&self.old_text, &self.new_text].map(|text| hearth_crm::read(text).1);
+        errors.retain(|error| error.level == hearth_crm::Level::Error && !ignored.contains(&error.code));
+        errors.retain(|error| known.iter().all(|old| old.title != error.title));
 
         let line_index = hearth_crm::LineIndex::new(&self.new_text);
         for diagnostic in &errors {
@@ -275,8 +165,8 @@ impl<'a> CrmChange<'a> {
         CliError::new(Exit::Configuration, format!("{errors} in {}: nothing was changed", self.source_name))
     }
 
-    /// Parses the configuration with the new text, and prints each error with its position.
-    fn check_config(&self) -> Result<CheckedChange, CliError> {
+    /// Shows which definitions differ, and returns false if none does. Fails if the new text cannot be submitted as it is.
+    fn show_differences(&self) -> Result<bool, CliError> {
         if let Some((offset, id)) = find_changed_device(&self.new_text, &self.old_text) {
             let position = hearth_crm::LineIndex::new(&self.new_text).line_and_column(offset);
             let title = format!("the fence device {id} differs from its definition in this node's resources.crm");
@@ -284,151 +174,43 @@ impl<'a> CrmChange<'a> {
             self.print_error(position, &title, help);
             return Err(self.refusal_error(1));
         }
+        self.check_syntax(&[])?;
 
-        let sources = self.sources()?;
-        let parsed = parse(&sources, &files::LocalEnvironment::new(self.directory));
-        let errors = parsed
-            .diagnostics
-            .iter()
-            .filter(|diagnostic| diagnostic.level == Level::Error || diagnostic.blocks_changes());
-        let (crm_errors, other_errors): (Vec<_>, Vec<_>) =
-            errors.partition(|diagnostic| diagnostic.file == FileKind::Crm);
-        for diagnostic in &crm_errors {
-            let position = files::line_and_column(&sources, diagnostic).unwrap_or((1, 1));
-            self.print_error(position, &diagnostic.title, diagnostic.advice());
-        }
-
-        let old = Sources { crm: Some(self.old_text.clone()), ..read_sources(self.directory)? };
-        let old = parse(&old, &files::LocalEnvironment::new(self.directory));
-        let is_known =
-            |diagnostic: &&Diagnostic| old.diagnostics.iter().any(|earlier| earlier.title == diagnostic.title);
-        let warnings = parsed
-            .diagnostics
-            .iter()
-            .filter(|diagnostic| diagnostic.level != Level::Error && diagnostic.file == FileKind::Crm);
-        let warnings: Vec<_> =
-            warnings.filter(|diagnostic| diagnostic.code == UNIMPLEMENTED_CODE || !is_known(diagnostic)).collect();
-
-        // An agent is probably misspelled if this node lacks it, but has one with a similar name.
-        let misspellings: Vec<_> = warnings
-            .iter()
-            .filter(|diagnostic| diagnostic.code == "unknown-script" && diagnostic.fix.is_some())
-            .collect();
-        for misspelling in &misspellings {
-            let position = files::line_and_column(&sources, misspelling).unwrap_or((1, 1));
-            let help = misspelling.help.as_deref().unwrap_or_default();
-            self.print_error(
-                position,
-                &misspelling.title,
-                &format!("{help}; if only another node has this device, run the command there"),
-            );
-        }
-
-        match parsed.config {
-            Some(_) if !misspellings.is_empty() || !crm_errors.is_empty() => {
-                Err(self.refusal_error(misspellings.len() + crm_errors.len()))
-            }
-            Some(config) => {
-                let warnings = warnings.iter().map(|diagnostic| diagnostic.title.clone()).collect();
-                Ok(CheckedChange { config, warnings })
-            }
-            None if crm_errors.is_empty() => {
-                let other_errors: Vec<_> = other_errors.into_iter().cloned().collect();
-                eprint!("{}", files::render_diagnostics(&sources, &other_errors, false));
-                Err(CliError::new(Exit::Configuration, "other files have errors, so nothing was changed"))
-            }
-            None => Err(self.refusal_error(crm_errors.len())),
-        }
+        let differences = Vec::from_iter(diff_objects(&self.old_text, &self.new_text).iter().map(ToString::to_string));
+        write_stdout(&format_section("changes", &differences))?;
+        Ok(!differences.is_empty())
     }
 
-    /// Shows the differences and returns their plan, or `None` if nothing differs.
-    fn show_plan(&self, checked: &CheckedChange) -> Result<Option<ChangePlan>, CliError> {
-        let differences = diff_objects(&self.old_text, &self.new_text);
-        if differences.is_empty() {
-            return Ok(None);
+    /// Has the daemon review and install the new text, merged with the changes that others make meanwhile.
+    pub(super) fn install(mut self, socket: &Path, options: &ChangeOptions) -> Result<Exit, CliError> {
+        if !self.show_differences()? {
+            return write_stdout("nothing differs: nothing was changed\n").map(|_| Exit::Success);
         }
 
-        let plan = ChangePlan::compute(self.socket, self.directory, &checked.config, &[])?;
-        let descriptions: Vec<String> = differences.iter().map(describe_difference).collect();
-        let mut text = format!("changes   {}\n", descriptions.join("\n          "));
-        text.push_str(&plan.text());
-        for (index, warning) in checked.warnings.iter().enumerate() {
-            text.push_str(&format!("{} {}\n", if index == 0 { "note     " } else { "         " }, sanitize(warning)));
-        }
-        write_stdout(&text)?;
-        Ok(Some(plan))
-    }
-
-    /// Checks, shows and carries out the change, and waits until the cluster has kept or reverted it.
-    fn confirm_and_apply(mut self, options: &ChangeOptions, can_prompt: bool) -> Result<Exit, CliError> {
-        let Some(plan) = self.show_plan(&self.check_config()?)? else {
-            write_stdout("nothing differs: nothing was changed\n")?;
-            return Ok(Exit::Success);
-        };
-
-        plan.reject_stranded_groups(options.force).map_err(|error| error.help("nothing was changed"))?;
-        if !options.yes && !ask_confirmation("apply", can_prompt)? {
-            return Err(
-                CliError::new(Exit::Negative, "not confirmed: nothing was changed").help("in a script, add --yes")
-            );
-        }
-
-        let observer = ChangeObserver::before_change(self.socket).ok().filter(|_| !options.force && !options.no_revert);
-        let exit = self.submit_to_cluster(observer.is_some(), options.force)?;
-        match observer.as_ref().map(|observer| observer.wait_for_outcome(None, VERIFY_TIMEOUT, true)).transpose()? {
-            Some(outcome) if outcome.is_reverted => {
-                write_stdout(&format!("The change was reverted on all nodes.\n{}\n", sanitize(&outcome.summary)))?;
-                Err(CliError::new(Exit::Error, outcome.problem.unwrap_or_default()).help("to keep it, add --no-revert"))
-            }
-            _ => Ok(exit),
-        }
-    }
-
-    /// Submits the new text to the cluster, merged with the changes that others have made meanwhile.
-    fn submit_to_cluster(&mut self, may_revert: bool, force: bool) -> Result<Exit, CliError> {
         for _ in 0..MAX_ATTEMPTS {
-            if crm_digest(&self.old_text) == crm_digest(&self.new_text) {
-                write_stdout("only comments differ, and `hearth configure` does not distribute comments\n")?;
+            let before = crm_digest(&self.old_text);
+            if before == crm_digest(&self.new_text) {
+                write_stdout("only comments or fence devices differ, and `hearth configure` changes neither\n")?;
                 return Ok(Exit::Success);
             }
-
-            let text = without_devices(&self.new_text);
-            let previous = may_revert.then(|| without_devices(&self.old_text));
-            let request = Request::Rewrite { before: crm_digest(&self.old_text), text, previous, force };
-            let reply = match Connection::open(self.socket, &request)?.receive(Some(WRITE_TIMEOUT))? {
-                ReceiveOutcome::Reply(reply) => reply,
-                _ => {
-                    let text = "hearthd did not respond in time; the change may still take effect";
-                    return Err(CliError::new(Exit::Error, text).help("check with `hearth configure diff FILE`"));
-                }
-            };
-
-            match reply {
-                Reply::Conflict => self.merge_concurrent_change()?,
-                reply => return print_reply(reply),
+            let source = ChangeSource::Resources { before, text: without_devices(&self.new_text) };
+            match crate::apply::install_resources(socket, source, options) {
+                Err(error) if error.is_overtaken => self.merge_concurrent_change(&options.directory)?,
+                result => return result.map(|_| Exit::Success),
             }
         }
-        Err(CliError::new(
-            Exit::Error,
-            "resources.crm keeps being changed by someone else, so your change was not applied",
-        )
-        .help("try again"))
+        let text = "resources.crm keeps being changed by someone else, so your change was not applied";
+        Err(CliError::new(Exit::Error, text).help("try again"))
     }
 
-    /// Merges this change into the text that another operator has submitted in the meantime, and checks the result.
-    fn merge_concurrent_change(&mut self) -> Result<(), CliError> {
-        let started_at = Instant::now();
-        let theirs = loop {
-            let theirs = read_sources(self.directory)?.crm.unwrap_or_default();
-            if crm_digest(&theirs) != crm_digest(&self.old_text) {
-                break theirs;
-            }
-            if started_at.elapsed() >= PROPAGATION_TIMEOUT {
-                // The other change concerns another file, or has not arrived yet.
-                return Ok(());
-            }
-            std::thread::sleep(Duration::from_millis(50));
+    /// Merges this change into the text that another operator has submitted in the meantime.
+    fn merge_concurrent_change(&mut self, directory: &Path) -> Result<(), CliError> {
+        let read_changed = || -> Result<_, CliError> {
+            let text = read_sources(directory)?.crm.unwrap_or_default();
+            Ok(if crm_digest(&text) == crm_digest(&self.old_text) { Err(()) } else { Ok(text) })
         };
+        // The other change may concern another file, or may not have arrived yet.
+        let Ok(theirs) = poll_until_ok(PROPAGATION_TIMEOUT, read_changed)? else { return Ok(()) };
 
         let merged = three_way_merge(&self.old_text, &self.new_text, &theirs).map_err(|keys| {
             let mut text = format!("{CONCURRENT_CHANGE_MESSAGE}; the changes conflict, so yours was not applied");
@@ -441,17 +223,6 @@ impl<'a> CrmChange<'a> {
 
         write_stdout("someone else changed resources.crm in the meantime; both changes are kept\n")?;
         (self.old_text, self.new_text) = (theirs, merged);
-        self.source_name = "resources.crm merged with the other change".to_owned();
-        self.check_config().map(drop)
-    }
-}
-
-fn describe_difference(difference: &ObjectDifference) -> String {
-    let key = sanitize(&difference.key);
-    match &difference.kind {
-        DifferenceKind::New => format!("{key} is new"),
-        DifferenceKind::Removed => format!("{key} is removed"),
-        DifferenceKind::Changed(names) if names.is_empty() => format!("{key} is changed"),
-        DifferenceKind::Changed(names) => format!("{key} ({})", sanitize(&names.join(", "))),
+        Ok(())
     }
 }

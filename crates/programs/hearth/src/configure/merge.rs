@@ -2,6 +2,7 @@
 
 use super::text::{ObjectKey, object_lines, parse_objects, replace_objects};
 use std::collections::BTreeMap;
+use std::fmt;
 
 /// An object of resources.crm that differs between two versions of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +18,18 @@ pub(super) enum DifferenceKind {
     /// The object was changed. Holds the names of the options whose values differ, and is empty if the change affects
     /// no option.
     Changed(Vec<String>),
+}
+
+impl fmt::Display for ObjectDifference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = &self.key;
+        match &self.kind {
+            DifferenceKind::New => write!(f, "{key} is new"),
+            DifferenceKind::Removed => write!(f, "{key} is removed"),
+            DifferenceKind::Changed(names) if names.is_empty() => write!(f, "{key} is changed"),
+            DifferenceKind::Changed(names) => write!(f, "{key} ({})", names.join(", ")),
+        }
+    }
 }
 
 /// Returns every object that was added, changed or removed.

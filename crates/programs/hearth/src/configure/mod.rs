@@ -1,6 +1,7 @@
 //! `hearth configure`: shows the resources in crm syntax, and changes them on all nodes at once.
 
 mod change;
+mod editor;
 mod haresources;
 mod masks;
 mod merge;
@@ -100,20 +101,20 @@ pub(crate) enum ConfigureCommand {
     },
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct ChangeOptions {
     /// Directory of ha.cf
     #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
-    directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// Do not ask for confirmation
     #[arg(long, short)]
-    yes: bool,
+    pub(crate) yes: bool,
     /// Proceed even if a running group would have no node; implies --no-revert
     #[arg(long)]
-    force: bool,
+    pub(crate) force: bool,
     /// Keep the change even if a group that was running fails with it
     #[arg(long)]
-    no_revert: bool,
+    pub(crate) no_revert: bool,
 }
 
 /// Runs a subcommand of `hearth configure`.
@@ -121,7 +122,7 @@ pub(crate) fn run(socket: &Path, command: &ConfigureCommand) -> Result<Exit, Cli
     match command {
         ConfigureCommand::Show { directory, ids } => show_definitions(directory, ids),
         ConfigureCommand::Load { file, update, options } => change::load_file(socket, file, *update, options),
-        ConfigureCommand::Edit { options, ids } => change::edit_definitions(socket, ids, options),
+        ConfigureCommand::Edit { options, ids } => editor::edit_definitions(socket, ids, options),
         ConfigureCommand::Diff { file, update, directory } => change::diff_file(socket, file, *update, directory),
         ConfigureCommand::Add { options, words } => change::add_definition(socket, words, options),
         ConfigureCommand::Remove { options, ids } => change::remove_definitions(socket, ids, options),

@@ -5,7 +5,7 @@ mod failover;
 pub(crate) use failover::compare_failover;
 
 use crate::connection::{Connection, RESPONSE_TIMEOUT, query, reply_error};
-use crate::error::{CliError, Exit};
+use crate::error::CliError;
 use crate::output::format_section;
 use anyhow::anyhow;
 use hearth_api::{Reply, Request, TimelineEvent};
@@ -30,8 +30,6 @@ pub(crate) struct ChangePlan {
     pub(crate) assumptions: Vec<String>,
     /// The groups in which a resource starts.
     pub(crate) started_groups: BTreeSet<String>,
-    /// A message for each running group that would be left without a node to run on.
-    stranded_groups: Vec<String>,
 }
 
 impl ChangePlan {
@@ -51,13 +49,9 @@ impl ChangePlan {
         compute_plan(socket, directory, config, state)
     }
 
-    /// Refuses a plan that leaves a running group without a node, unless it `is_forced`.
-    pub(crate) fn reject_stranded_groups(&self, is_forced: bool) -> Result<(), CliError> {
-        if is_forced || self.stranded_groups.is_empty() {
-            return Ok(());
-        }
-        Err(CliError::new(Exit::Configuration, self.stranded_groups.join("\n"))
-            .help("correct the constraints, or add --force"))
+    /// Returns a plan that only states why it is not known.
+    pub(crate) fn unknown(reason: &str) -> ChangePlan {
+        ChangePlan { steps: vec![format!("unknown, so resources may stop or move: {reason}")], ..ChangePlan::default() }
     }
 
     /// Returns the sections `plan`, `pause` and `assumes`.
@@ -88,22 +82,16 @@ fn compute_plan(
     state: anyhow::Result<InitialState>,
 ) -> Result<ChangePlan, CliError> {
     let can_reload = |spec: &ResourceSpec, changed: &[String]| files::can_reload(directory, spec, changed);
-    let (mut stranded_groups, mut newcomers) = (Vec::new(), BTreeSet::new());
+    let mut newcomers = BTreeSet::new();
     let trace = state.and_then(|state| {
         newcomers = resources_joining_other_groups(&state, config);
-        stranded_groups = hearth_forecast::groups_stranded_by(&state.cluster_state, &state.view, config);
         dry_run(&state, &[DryRunEvent::Configure(config)], &can_reload)
             .map_err(|reason| anyhow!("the cluster will refuse this change: {reason:#}"))
     });
 
     let trace = match trace {
         Ok(trace) => trace,
-        Err(reason) => {
-            return Ok(ChangePlan {
-                steps: vec![format!("unknown, so resources may stop or move: {reason:#}")],
-                ..ChangePlan::default()
-            });
-        }
+        Err(reason) => return Ok(ChangePlan::unknown(&format!("{reason:#}"))),
     };
 
     let step = |(call, number): (&AgentCall, usize)| {
@@ -140,13 +128,7 @@ fn compute_plan(
     let started: BTreeSet<_> = starts.map(|call| &call.request.resource.id).collect();
     let groups = config.resources.resources().filter(|(_, spec)| started.contains(&spec.id));
     let started_groups = groups.map(|(group, _)| group.id.to_string()).collect();
-    Ok(ChangePlan {
-        steps,
-        pauses: describe_pauses(socket, config, &trace, &newcomers)?,
-        assumptions,
-        started_groups,
-        stranded_groups,
-    })
+    Ok(ChangePlan { steps, pauses: describe_pauses(socket, config, &trace, &newcomers)?, assumptions, started_groups })
 }
 
 /// Returns the daemon's state, or the reason why it is not available.

@@ -20,7 +20,7 @@ use crate::messages::LoopSender;
 use crate::os::{clock, sys};
 use crate::secrets;
 use clients::ControlClients;
-use hearth_api::{Reply, Request, TimelineEvent};
+use hearth_api::{ChangeSource, Reply, Request, TimelineEvent};
 use hearth_controller::Input;
 use hearth_types::Timestamp;
 use nix::unistd::{Gid, Group, Uid, User};
@@ -184,7 +184,11 @@ impl ClientConnection {
                 Ok(request) if is_transaction(&request) => {
                     let reply =
                         self.send_to_main(|reply_tx| MainRequest::Change { by: requester(), request, reply_tx });
-                    write_reply(&mut writer, &reply.await).await
+                    let mut reply = reply.await;
+                    if let (Reply::Change { review }, false) = (&mut reply, user.may_read_secrets) {
+                        review.withhold_files();
+                    }
+                    write_reply(&mut writer, &reply).await
                 }
                 Ok(Request::Files { node, operation }) => {
                     write_reply(
@@ -297,7 +301,8 @@ fn is_read_only(request: &Request) -> bool {
 fn changes_files(request: &Request) -> bool {
     match request {
         Request::AsDrill { order } => changes_files(order),
-        _ => matches!(request, Request::Files { .. } | Request::CommitVersion { .. } | Request::Change { .. }),
+        Request::Change { change } => !matches!(change.source, ChangeSource::Resources { .. }),
+        _ => matches!(request, Request::Files { .. } | Request::CommitVersion { .. }),
     }
 }
 
@@ -314,7 +319,8 @@ async fn read_line(reader: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<V
 async fn write_reply(writer: &mut OwnedWriteHalf, reply: &Reply) -> io::Result<()> {
     let mut text = serde_json::to_string(reply)?;
     // The cluster state and files are not masked, because a dry run would mistake a masked password for a changed one.
-    if !matches!(reply, Reply::State { .. } | Reply::Files { .. } | Reply::Change { .. }) {
+    let has_files = matches!(reply, Reply::Change { review } if review.has_files());
+    if !has_files && !matches!(reply, Reply::State { .. } | Reply::Files { .. }) {
         text = secrets::mask_json(&text);
     }
     text.push('\n');

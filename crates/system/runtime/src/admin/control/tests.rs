@@ -169,6 +169,52 @@ fn read_only_user_cannot_send_commands() {
     });
 }
 
+/// Harm: a member of haclient installs a program on every node, or reads the passwords in their files.
+#[test]
+fn haclient_may_change_only_resources_and_receives_no_files() {
+    block_on(async {
+        let daemon = TestDaemon::start(CLIENT_TIMEOUT);
+        let (to_main, mut requests) = mpsc::channel(1);
+        let client = ClientConnection { clients: daemon.clients.clone(), to_loop: daemon.to_loop.clone(), to_main };
+        let (operator_end, daemon_end) = UnixStream::pair().unwrap();
+        let permit = daemon.clients.client_permits.clone().try_acquire_owned().unwrap();
+        let user = ClientUser { name: "operator".into(), may_modify: true, may_read_secrets: false };
+        tokio::spawn(client.serve(daemon_end, user, permit));
+        let (reader, writer) = operator_end.into_split();
+        let mut operator = TestClient { lines: BufReader::new(reader).lines(), writer };
+
+        let request = |source| {
+            let change =
+                hearth_api::ChangeRequest { source, comment: None, options: Default::default(), confirmed: None };
+            Request::Change { change: Box::new(change) }
+        };
+        for source in [ChangeSource::Files(Default::default()), ChangeSource::Version(None)] {
+            operator.send(&request(source)).await;
+            assert!(operator.next_refusal().await.contains("only root"));
+        }
+
+        operator.send(&request(ChangeSource::Resources { before: 0, text: String::new() })).await;
+        let Some(MainRequest::Change { reply_tx, .. }) = with_timeout("the change", requests.recv()).await else {
+            panic!("the change was not passed on");
+        };
+        let files = serde_json::json!({ "ha_cf": "private", "modes": {} });
+        let script = hearth_api::ReferencedFile { hex: "private".into(), ..Default::default() };
+        let check = hearth_api::FileCheck {
+            equivalent_files: serde_json::from_value(files.clone()).unwrap(),
+            copies: [("script".to_owned(), Some(script))].into(),
+            ..Default::default()
+        };
+        let review = serde_json::json!({
+            "history": { "versions": [], "local": "a", "online": [], "offline": [], "is_current": true, "is_settled": true },
+            "files": files, "previous": files, "running": [["a", files]], "checks": [["a", check]],
+            "copies": [], "has_changes": true, "is_irreversible": false, "fingerprint": "to-confirm",
+        });
+        reply_tx.send(Reply::Change { review: serde_json::from_value(review).unwrap() }).unwrap();
+        let reply = serde_json::to_string(&operator.next_reply().await).unwrap();
+        assert!(reply.contains("to-confirm") && !reply.contains("private"), "{reply}");
+    });
+}
+
 /// Harm: every user who may read the status learns the password of the database.
 #[test]
 fn password_in_a_name_is_masked_in_replies_and_restored_in_requests() {

@@ -41,10 +41,7 @@ pub(crate) struct Transaction {
 
 /// Returns true for the requests that [`Transaction::handle`] serves.
 pub(crate) fn is_transaction(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::Change { .. } | Request::Rewrite { .. } | Request::NodeAdd { .. } | Request::NodeRemove { .. }
-    )
+    matches!(request, Request::Change { .. } | Request::NodeAdd { .. } | Request::NodeRemove { .. })
 }
 
 impl Transaction {
@@ -61,12 +58,6 @@ impl Transaction {
     pub(crate) fn handle(&self, request: Request) -> Reply {
         let result = match request {
             Request::Change { change } => self.apply(*change),
-            Request::Rewrite { before, text, previous, force } => {
-                match self.configure(before, &text, ChangeFlags { force, no_revert: previous.is_none() }) {
-                    Err(error) if error.kind == ChangeErrorKind::Overtaken => Ok(Reply::Conflict),
-                    result => result,
-                }
-            }
             // These commands have no exit code for refused files.
             request => self.change_nodes(request).map_err(|error| match error.kind {
                 ChangeErrorKind::Refused => ChangeError { kind: ChangeErrorKind::Failed, ..error },
@@ -87,40 +78,31 @@ impl Transaction {
         ChangeRequest { source, comment, options, confirmed }: ChangeRequest,
     ) -> Result<Reply, ChangeError> {
         let cluster = ClusterClient::open_settled(self)?;
+        let edits_resources = matches!(source, ChangeSource::Resources { .. });
         let proposal = match source {
-            ChangeSource::Files(files) => Proposal::from_edited_files(&cluster, files, comment)?,
-            ChangeSource::Version(number) => rollback::propose_rollback(&cluster, number)?,
+            ChangeSource::Files(files) => Proposal::from_edited_files(&cluster, files, comment),
+            ChangeSource::Version(number) => rollback::propose_rollback(&cluster, number),
+            ChangeSource::Resources { before, text } => Proposal::from_resources(&cluster, before, &text),
         };
+        let reviewed = proposal.and_then(|proposal| review_change(&cluster, proposal, options));
+        // A refusal may be the result of another change that has begun meanwhile.
+        cluster.require_latest()?;
 
-        let mut change = review_change(&cluster, proposal, options)?;
+        let mut change = reviewed?;
         match confirmed {
             Some(fingerprint) if fingerprint == change.review.fingerprint => change.install(&cluster)?,
             Some(_) => {
-                let error = ChangeError::failed("the files have changed since the plan was shown");
+                let text = "the files have changed since the plan was shown";
+                let error = ChangeError::new(ChangeErrorKind::Overtaken, text);
                 return Err(error.help("nothing was changed; run the command again"));
             }
             None => {}
         }
+        // The client of this source does not wait for the plan, but its next command must find the change in effect.
+        if edits_resources && change.review.installed.is_some() {
+            ClusterClient::open_settled(self)?;
+        }
         Ok(Reply::Change { review: Box::new(change.review) })
-    }
-
-    /// Replaces the resources.crm with the digest `before` by `text`.
-    fn configure(&self, before: u64, text: &str, options: ChangeFlags) -> Result<Reply, ChangeError> {
-        let cluster = ClusterClient::open_settled(self)?;
-        let reviewed =
-            Proposal::from_resources(&cluster, before, text).and_then(|it| review_change(&cluster, it, options));
-        // A refusal may be the result of another change that has begun meanwhile.
-        cluster.require_latest()?;
-        reviewed?.install(&cluster)?;
-        ClusterClient::open_settled(self)?;
-
-        let offline = Some(cluster.history.offline.join(", ")).filter(|names| !names.is_empty());
-        let notes = Vec::from_iter(offline.map(|names| format!("offline, and will be updated on return: {names}")));
-        Ok(Reply::Done {
-            text: "resources.crm has been changed on all nodes.".to_owned(),
-            took_ms: self.elapsed_ms(),
-            notes,
-        })
     }
 
     /// Carries out `hearth node add` or `hearth node remove`.
