@@ -144,3 +144,30 @@ fn each_node_keeps_its_own_fence_device() {
     assert!(["a", "b"].iter().all(|node| read_crm(&testbed, node).contains(&device(node))));
     assert!(!message.contains("secret-of"), "{message}");
 }
+
+/// Harm: operators need root for a change that their group may make, or learn a password from the files.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_member_of_haclient_changes_resources_without_seeing_other_files() {
+    let mut files = ConfigFiles { crm: Some(VIP_CRM.into()), haresources: String::new(), ..ConfigFiles::default() };
+    files.ha_cf.push_str("# for root only\n");
+    let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
+    let host = testbed.cluster.lab.host("a").unwrap();
+    // The user may have no access to the directory of the build.
+    let prepare = "echo haclient:x:7002: >/mnt/group && mount --bind /mnt/group /etc/group && touch /mnt/hearth && \
+                   mount --bind \"$0\" /mnt/hearth && chmod a+rX /mnt /mnt/ha.d /mnt/ha.d/resources.crm && chmod 600 /mnt/ha.d/ha.cf";
+    host.run(&["sh", "-c", prepare, env!("CARGO_BIN_EXE_hearth")]).unwrap();
+
+    let run = |args: &str| {
+        let user = ["--reuid=7002", "--regid=7002", "--clear-groups", "/mnt/hearth"];
+        let output = host.command("setpriv").args(user).args(args.split_whitespace()).output().unwrap();
+        (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    };
+    let (code, message) = run(&format!("configure add --yes -d /mnt/ha.d {}", vip_primitive(51)));
+    assert!(code == Some(0) && message.contains("primitive vip51 is new"), "{code:?}: {message}");
+    assert!(message.contains("only root may see the plan") && !message.contains("for root only"), "{message}");
+    wait_for_files(&testbed, &["vip ", "vip51"], &[]);
+
+    let (code, message) = run("rollback --yes -d /mnt/ha.d");
+    assert!(code == Some(2) && message.contains("only root"), "{code:?}: {message}");
+}

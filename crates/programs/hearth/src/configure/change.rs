@@ -4,7 +4,7 @@
 use super::masks::{mask_secrets, restore_secrets};
 use super::merge::{diff_objects, three_way_merge};
 use super::text::{merge_update, object_lines, replace_objects};
-use super::{ChangeOptions, read_sources};
+use super::{ChangeOptions, read_crm, read_sources};
 use crate::error::{CliError, Exit};
 use crate::output::{format_section, write_stdout};
 use crate::plan::ChangePlan;
@@ -67,7 +67,7 @@ pub(super) fn add_definition(socket: &Path, arguments: &[String], options: &Chan
 
 /// Removes definitions, and the constraints that refer to them.
 pub(super) fn remove_definitions(socket: &Path, ids: &[String], options: &ChangeOptions) -> Result<Exit, CliError> {
-    let old_text = read_sources(&options.directory)?.crm.unwrap_or_default();
+    let old_text = read_crm(&options.directory)?.unwrap_or_default();
     let removed = super::text::objects_referring_to(&old_text, ids).map_err(|id| {
         CliError::new(Exit::Negative, format!("resources.crm does not define {}", sanitize(id)))
             .help("`hearth configure show` lists the definitions")
@@ -80,7 +80,7 @@ pub(super) fn remove_definitions(socket: &Path, ids: &[String], options: &Change
 
 /// Sets the target-role of a resource, group or clone.
 pub(super) fn set_role(socket: &Path, id: &str, role: &str, directory: &Path) -> Result<Exit, CliError> {
-    let old_text = read_sources(directory)?.crm.unwrap_or_default();
+    let old_text = read_crm(directory)?.unwrap_or_default();
     let (model, _) = hearth_crm::read(&old_text);
     let unit = model.units.iter().find(|unit| unit.names().any(|name| name.text == id));
     let needs_promotion = ["Promoted", "Unpromoted"].iter().any(|name| name.eq_ignore_ascii_case(role));
@@ -102,7 +102,7 @@ impl CrmChange {
     /// Creates a change from a named text. If `update` is true, the text is merged into the current file instead of
     /// replacing it.
     fn from_text((source_name, text): (String, String), update: bool, directory: &Path) -> Result<CrmChange, CliError> {
-        let old_text = read_sources(directory)?.crm.unwrap_or_default();
+        let old_text = read_crm(directory)?.unwrap_or_default();
         crate::crm_file::collect_secrets(&text);
         let mut change = CrmChange { source_name, old_text, new_text: text };
         change.restore_masks()?;
@@ -206,7 +206,7 @@ impl CrmChange {
     /// Merges this change into the text that another operator has submitted in the meantime.
     fn merge_concurrent_change(&mut self, directory: &Path) -> Result<(), CliError> {
         let read_changed = || -> Result<_, CliError> {
-            let text = read_sources(directory)?.crm.unwrap_or_default();
+            let text = read_crm(directory)?.unwrap_or_default();
             Ok(if crm_digest(&text) == crm_digest(&self.old_text) { Err(()) } else { Ok(text) })
         };
         // The other change may concern another file, or may not have arrived yet.

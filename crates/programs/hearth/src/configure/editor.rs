@@ -2,7 +2,7 @@
 
 use super::change::CrmChange;
 use super::text::{ObjectKey, merge_update, object_lines, parse_objects, replace_objects};
-use super::{ChangeOptions, read_sources};
+use super::{ChangeOptions, read_crm};
 use crate::error::{CliError, Exit};
 use hearth_display::sanitize;
 use hearth_runtime::files;
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 /// Opens the whole text, or only the definitions named in `ids`, in the operator's editor, and applies the result.
 pub(super) fn edit_definitions(socket: &Path, ids: &[String], options: &ChangeOptions) -> Result<Exit, CliError> {
-    let old_text = read_sources(&options.directory)?.crm.unwrap_or_default();
+    let old_text = read_crm(&options.directory)?.unwrap_or_default();
     let keys: Vec<ObjectKey> = parse_objects(&old_text).into_iter().map(|(key, _)| key).collect();
     let is_named = |key: &&ObjectKey| ids.iter().any(|id| key.rsplit(' ').next() == Some(id.as_str()));
     let chosen: Vec<ObjectKey> = keys.iter().filter(is_named).cloned().collect();

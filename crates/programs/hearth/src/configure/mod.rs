@@ -138,9 +138,19 @@ fn read_sources(directory: &Path) -> Result<hearth_config::Sources, CliError> {
     })
 }
 
+/// Returns the text of resources.crm in `directory`, or `None` if the file does not exist.
+fn read_crm(directory: &Path) -> Result<Option<String>, CliError> {
+    // The other files tell which secrets to mask, but a member of haclient may not read all of them.
+    read_sources(directory).map(|sources| sources.crm).or_else(|error| {
+        let text = files::read_text(&directory.join("resources.crm")).ok().flatten().ok_or(error)?;
+        crate::crm_file::collect_secrets(&text);
+        Ok(Some(text))
+    })
+}
+
 /// Returns the text of resources.crm in `directory`. Fails if the file does not exist.
 pub(crate) fn read_crm_text(directory: &Path) -> Result<String, CliError> {
-    read_sources(directory)?.crm.ok_or_else(|| {
+    read_crm(directory)?.ok_or_else(|| {
         let text = format!("there is no resources.crm in {}", directory.display());
         CliError::new(Exit::Configuration, text)
             .help("to print haresources in crm syntax, run `hearth configure from-haresources`")
