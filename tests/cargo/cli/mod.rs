@@ -33,6 +33,7 @@ mod import_check;
 mod import_keepalived;
 mod interface;
 mod package_guard;
+mod prompts;
 mod remote;
 mod replay;
 mod report;

@@ -135,7 +135,7 @@ fn confirm_change(socket: &Path, change: &NodeListChange, yes: bool) -> Result<(
 
     let failover = compare_failover(&old, &new);
     write_stdout(&format_section("failover", &failover.lines))?;
-    if failover.is_weaker && !yes && std::io::stdin().is_terminal() && !ask_confirmation("apply", true)? {
+    if failover.is_weaker && !yes && std::io::stdin().is_terminal() && !ask_confirmation("apply")? {
         return Err(CliError::new(Exit::Negative, "not confirmed: nothing was changed"));
     }
     Ok(())

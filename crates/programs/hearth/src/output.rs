@@ -3,7 +3,7 @@
 use crate::error::{CliError, Exit};
 use hearth_api::TimelineEvent;
 use hearth_display::sanitize;
-use std::io::{BufRead, ErrorKind, IsTerminal, Write};
+use std::io::{ErrorKind, IsTerminal, Write};
 
 /// Writes to stdout, with secrets masked. Returns false if the reader has closed the pipe, which is not an error.
 pub(crate) fn write_stdout(text: &str) -> Result<bool, CliError> {
@@ -25,15 +25,16 @@ pub(crate) fn write_unmasked(text: &str) -> Result<bool, CliError> {
     }
 }
 
-/// Asks on the terminal whether to proceed. Returns false if no prompt is possible.
-pub(crate) fn ask_confirmation(verb: &str, can_prompt: bool) -> Result<bool, CliError> {
-    if !can_prompt || !std::io::stdin().is_terminal() {
-        return Ok(false);
-    }
-    write_stdout(&format!("{verb}? [y/N] "))?;
-    let mut answer = String::new();
-    let read = std::io::stdin().lock().read_line(&mut answer);
-    Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))
+/// Prints `prompt`, and returns true if the next line of stdin is `y` or `yes` in any case.
+pub(crate) fn ask_yes(prompt: &str) -> Result<bool, CliError> {
+    write_stdout(prompt)?;
+    let answer = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+    Ok(["y", "yes"].iter().any(|word| answer.trim().eq_ignore_ascii_case(word)))
+}
+
+/// Asks on the terminal whether to proceed. Returns false if stdin is not a terminal.
+pub(crate) fn ask_confirmation(verb: &str) -> Result<bool, CliError> {
+    Ok(std::io::stdin().is_terminal() && ask_yes(&format!("{verb}? [y/N] "))?)
 }
 
 /// Formats a section of a plan. `title` is printed before the first line, and the other lines are indented to match.

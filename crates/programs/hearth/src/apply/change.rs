@@ -54,7 +54,7 @@ pub(super) fn review_and_install(
         print("Dry run: nothing was changed.\n")?;
         return print_json(&review, &preview, None, options).map(|()| Exit::Success);
     }
-    if !options.yes && !ask_confirmation("apply", true)? {
+    if !options.yes && !ask_confirmation("apply")? {
         return Err(CliError::new(Exit::Negative, "not confirmed: nothing was changed").help("in a script, add --yes"));
     }
 

@@ -9,12 +9,12 @@ pub(crate) use options::{
 
 use crate::connection::{Connection, RESPONSE_TIMEOUT, ReceiveOutcome, closed_error, print_reply, reply_error};
 use crate::error::{CliError, Exit};
-use crate::output::write_stdout;
+use crate::output::{ask_yes, write_stdout};
 use hearth_api::{BalanceRequest, NodeView, Reply, Request, ResourceAction, RunState};
 use hearth_display::status::directors::run_dir;
 use hearth_display::{OutputStyle, sanitize};
 use hearth_runtime::director::query_all;
-use std::io::{BufRead, IsTerminal};
+use std::io::IsTerminal;
 use std::path::Path;
 use std::time::Duration;
 
@@ -107,7 +107,7 @@ fn confirm_last_node(socket: &Path) -> Result<(), CliError> {
     let Some(group) = running.filter(|_| !status.nodes.iter().any(can_serve)) else { return Ok(()) };
 
     write_stdout(&format!("No other node is ready to take over, so {} may stay down.\n", sanitize(group.label())))?;
-    match crate::output::ask_confirmation("stop", true)? {
+    match crate::output::ask_confirmation("stop")? {
         true => Ok(()),
         false => {
             Err(CliError::new(Exit::Negative, "not confirmed: nothing was changed").help("to stop anyway, add --force"))
@@ -160,11 +160,7 @@ pub(crate) fn confirm_off(socket: &Path, options: &ConfirmOffOptions) -> Result<
              shared disks will be corrupted and two nodes will use the same addresses.\nType yes if you have checked \
              that it is off: "
         );
-        write_stdout(&text)?;
-
-        let mut answer = String::new();
-        let read = std::io::stdin().lock().read_line(&mut answer);
-        if read.is_err() || answer.trim() != "yes" {
+        if !ask_yes(&text)? {
             let error = CliError::new(Exit::Negative, "not confirmed: nothing was changed");
             return Err(error.help("in a script: hearth node confirm-off NODE --yes"));
         }

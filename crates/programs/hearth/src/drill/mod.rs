@@ -10,7 +10,7 @@ mod window;
 
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
-use crate::output::write_stdout;
+use crate::output::{ask_yes, write_stdout};
 use crate::status::{fetch_status, find_group};
 use anyhow::{anyhow, bail};
 use cable::CableDrill;
@@ -22,7 +22,7 @@ use hearth_display::clock::format_duration_ms;
 use hearth_display::{OutputStyle, Page, Tone, sanitize};
 use interrupt::InterruptFlag;
 use serde_json::{Value, json};
-use std::io::{BufRead, Write};
+use std::io::Write;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -401,13 +401,7 @@ fn describe_plan(
 }
 
 fn confirm_drill(plan: &str, options: &DrillOptions) -> Result<(), CliError> {
-    if options.yes {
-        return Ok(());
-    }
-
-    write_stdout(&format!("{plan}\nType yes to begin: "))?;
-    let mut answer = String::new();
-    if std::io::stdin().lock().read_line(&mut answer).is_err() || answer.trim() != "yes" {
+    if !options.yes && !ask_yes(&format!("{plan}\nType yes to begin: "))? {
         return Err(CliError::new(Exit::Negative, "not confirmed: nothing was moved").help("in a script, add --yes"));
     }
     Ok(())

@@ -112,7 +112,7 @@ fn detect_manager(nodes: &NodeSessions) -> Result<OldManager, CliError> {
 fn confirm_migration(options: &MigrateOptions) -> Result<bool, CliError> {
     if options.dry_run {
         write_stdout("Dry run: nothing was changed.\n")?;
-    } else if !options.yes && !crate::output::ask_confirmation("apply", true)? {
+    } else if !options.yes && !crate::output::ask_confirmation("apply")? {
         return Err(CliError::new(Exit::Negative, "not confirmed: nothing was changed").help("in a script, add --yes"));
     }
     Ok(!options.dry_run)

@@ -9,13 +9,13 @@ mod survey;
 mod trial;
 
 use crate::error::{CliError, Exit};
-use crate::output::write_stdout;
+use crate::output::{ask_yes, write_stdout};
 use crate::remote::SshHost;
 use clap::Args;
 use files::{GeneratedFiles, generate_files};
 use hearth_config::{FileKind, file_contains_secret};
 use hearth_display::{sanitize, shell_quote};
-use std::io::{BufRead, Read};
+use std::io::Read;
 use std::path::Path;
 use steps::CONFIG_DIR;
 use survey::{SurveyedNode, survey_node};
@@ -116,7 +116,7 @@ fn offer_drill(node: &SurveyedNode, options: &SetupOptions, serves_http: bool) -
     let port: &[&str] = if serves_http { &["--port", "80"] } else { &[] };
     let arguments = [&["drill", name], port].concat();
     write_stdout(&format!("A drill moves {name} to another node and back, to prove that it starts there.\n"))?;
-    if options.yes || !is_confirmed("Type yes to run it now: ")? {
+    if options.yes || !ask_yes("Type yes to run it now: ")? {
         write_stdout(&format!("To run it later, on {}: hearth {}\n", node.name, arguments.join(" ")))?;
         return Ok(Exit::Success);
     }
@@ -128,12 +128,6 @@ fn offer_drill(node: &SurveyedNode, options: &SetupOptions, serves_http: bool) -
     write_stdout(&hearth_display::sanitize_lines(&output))?;
     write_stdout("\n")?;
     Ok(if output.contains(DRILL_FAILED_MESSAGE) { Exit::Negative } else { Exit::Success })
-}
-
-fn is_confirmed(prompt: &str) -> Result<bool, CliError> {
-    write_stdout(prompt)?;
-    let mut answer = String::new();
-    Ok(std::io::stdin().lock().read_line(&mut answer).is_ok() && answer.trim() == "yes")
 }
 
 const DRILL_FAILED_MESSAGE: &str = "The cluster is set up, but the drill has failed.";
@@ -196,7 +190,7 @@ fn confirm_setup(nodes: &[SurveyedNode], files: &GeneratedFiles, options: &Setup
     text.push_str("Then hearthd will be started on all nodes, and enabled at boot.\n");
     write_stdout(&text)?;
 
-    if !options.yes && !is_confirmed("Type yes to continue: ")? {
+    if !options.yes && !ask_yes("Type yes to continue: ")? {
         let error = CliError::new(Exit::Negative, "not confirmed: nothing was changed");
         return Err(error.help("in a script, add --yes"));
     }
