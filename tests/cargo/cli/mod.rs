@@ -39,6 +39,7 @@ mod replay;
 mod report;
 mod simulate;
 mod site;
+mod suggestions;
 mod terminal;
 mod version;
 mod web;

@@ -56,9 +56,12 @@ impl CrmSource {
     }
 }
 
+/// The name by which messages refer to the file `-`.
+pub(crate) const STDIN_NAME: &str = "stdin";
+
 /// Returns the name and the text of a file. The path `-` means stdin.
 pub(crate) fn read_text(path: &Path) -> Result<(String, String), CliError> {
-    let name = if path == Path::new("-") { "stdin".to_owned() } else { path.display().to_string() };
+    let name = if path == Path::new("-") { STDIN_NAME.to_owned() } else { path.display().to_string() };
     let text = decode_text(&read_bytes(path, &name)?)
         .map_err(|reason| CliError::new(Exit::Configuration, format!("{name} is {reason}")))?;
     Ok((name, text))

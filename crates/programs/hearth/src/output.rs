@@ -2,7 +2,8 @@
 
 use crate::error::{CliError, Exit};
 use hearth_api::TimelineEvent;
-use hearth_display::sanitize;
+use hearth_display::{sanitize, shell_quote};
+use std::ffi::OsStr;
 use std::io::{ErrorKind, IsTerminal, Write};
 
 /// Writes to stdout, with secrets masked. Returns false if the reader has closed the pipe, which is not an error.
@@ -35,6 +36,13 @@ pub(crate) fn ask_yes(prompt: &str) -> Result<bool, CliError> {
 /// Asks on the terminal whether to proceed. Returns false if stdin is not a terminal.
 pub(crate) fn ask_confirmation(verb: &str) -> Result<bool, CliError> {
     Ok(std::io::stdin().is_terminal() && ask_yes(&format!("{verb}? [y/N] "))?)
+}
+
+/// Returns `word` as an argument of a suggested command, which a shell reads back unchanged.
+pub(crate) fn quote_argument(word: impl AsRef<OsStr>) -> String {
+    // Mask first, because quoting may split a secret, and a shell would expand the stars.
+    let masked = hearth_runtime::secrets::mask(&word.as_ref().to_string_lossy());
+    sanitize(&shell_quote(masked.as_ref()).to_string_lossy()).into_owned()
 }
 
 /// Formats a section of a plan. `title` is printed before the first line, and the other lines are indented to match.

@@ -2,7 +2,7 @@
 
 use crate::drain::{drain_real_server, set_weight, wait_until_idle};
 use crate::error::{CliError, Exit};
-use crate::output::write_stdout;
+use crate::output::{quote_argument, write_stdout};
 use clap::Args;
 use hearth_api::{BalanceView, RealServerState};
 use hearth_display::sanitize_lines;
@@ -96,12 +96,12 @@ fn roll_server(run_dir: &Path, server: &str, options: &RollOptions) -> Result<()
     write_stdout(&(sanitize_lines(&format!("{server}: {}", options.command.join(" "))) + "\n"))?;
     let mut words = options.via.split_whitespace();
     let result = Command::new(words.next().unwrap_or("ssh")).args(words).arg(server).args(&options.command).status();
-    let remedy = "it remains drained; once it is fixed, run: hearth lvs enable";
+    let remedy = format!("it remains drained; once it is fixed, run: hearth lvs enable {}", quote_argument(server));
     match result {
         Ok(status) if status.success() => {}
         Ok(status) => {
             let text = format!("the command failed on {server} ({status}); the remaining servers were skipped");
-            return Err(CliError::new(Exit::Negative, text).help(format!("{remedy} {server}")));
+            return Err(CliError::new(Exit::Negative, text).help(remedy));
         }
         Err(error) => {
             restore_weight()?;
@@ -115,7 +115,7 @@ fn roll_server(run_dir: &Path, server: &str, options: &RollOptions) -> Result<()
         if Instant::now() > deadline {
             let text =
                 format!("{server} did not come back within {} s; the remaining servers were skipped", options.within);
-            return Err(CliError::new(Exit::Negative, text).help(format!("{remedy} {server}")));
+            return Err(CliError::new(Exit::Negative, text).help(remedy));
         }
 
         std::thread::sleep(POLL_INTERVAL);

@@ -2,6 +2,7 @@
 //! Nothing is run, because the suggested command does not always have the same effect as the original.
 
 use crate::error::{CliError, Exit};
+use crate::output::quote_argument;
 use clap::error::ContextKind;
 use hearth_display::sanitize;
 use std::process::ExitCode;
@@ -243,8 +244,8 @@ fn suggest_command(words: &[String]) -> Option<String> {
 
     let mut operands =
         (end..verbs.len()).filter(|index| !option_indices.contains(index)).map(|index| verbs[index].clone());
-    let subject = subject.or_else(|| node.take()).or_else(|| operands.next()).map(|name| sanitize(&name).into_owned());
-    let node = node.or_else(|| operands.next()).map(|name| sanitize(&name).into_owned());
+    let subject = subject.or_else(|| node.take()).or_else(|| operands.next()).map(quote_argument);
+    let node = node.or_else(|| operands.next()).map(quote_argument);
 
     let optional = |name: &Option<String>| name.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
     let advice = advice.replace("{ NAME}", &optional(&subject)).replace("{ NODE}", &optional(&node));
@@ -274,9 +275,9 @@ pub(crate) fn extra_argument_error(words: &[String]) -> Option<CliError> {
         _ => return None,
     };
 
-    let word = sanitize(word);
     (!word.starts_with('-')).then(|| {
-        CliError::new(Exit::Usage, format!("`hearth {command}` {text}")).help(format!("use `{suggestion} {word}`"))
+        CliError::new(Exit::Usage, format!("`hearth {command}` {text}"))
+            .help(format!("use `{suggestion} {}`", quote_argument(word)))
     })
 }
 
@@ -347,6 +348,8 @@ mod tests {
             ("failover web", "`hearth move web`"),
             ("nodes", "`hearth status`"),
             ("node drian h1", "`hearth help node`"),
+            ("cleanup app::a;b", "`hearth clear 'app::a;b'`"),
+            ("crm resource ban $web h1", "location cli-ban-'$web'-on-h1 '$web' -inf: h1`"),
             ("explain web", "`hearth why web`"),
         ] {
             let words: Vec<String> = typed.split(' ').map(str::to_owned).collect();

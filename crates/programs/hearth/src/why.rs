@@ -3,7 +3,7 @@
 
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
-use crate::output::write_stdout;
+use crate::output::{quote_argument, write_stdout};
 use crate::simulate::{WhyNotOptions, run_why_not};
 use clap::Args;
 use hearth_api::{Explanation, Reply, Request};
@@ -60,7 +60,7 @@ fn default_group(socket: &Path) -> Result<String, CliError> {
         (None, []) => Err(CliError::new(Exit::Error, "no groups are configured")),
         (None, [first, ..]) => {
             Err(CliError::new(Exit::Usage, "every group is running, so specify which group to explain")
-                .help(format!("for example: hearth why {}", first.id)))
+                .help(format!("for example: hearth why {}", quote_argument(&first.id))))
         }
     }
 }

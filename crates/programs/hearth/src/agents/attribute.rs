@@ -5,6 +5,7 @@ use super::{
     EXIT_NO_SUCH_OBJECT, ToolError, ToolResult, configured, fetch_status, node_id, node_option, set_attribute,
     usage_error,
 };
+use crate::output::quote_argument;
 use hearth_api::{AttributeScope, AttributeView, Status};
 use std::path::Path;
 use std::time::Duration;
@@ -166,7 +167,7 @@ fn reject_ineffective_update(scope: &AttributeScope, name: &str) -> Result<(), T
             format!("hearth configure add property {name}=VALUE")
         }
         AttributeScope::Run { node } | AttributeScope::Node { node } if name == "terminate" => {
-            format!("hearth fence {node}")
+            format!("hearth fence {}", quote_argument(node))
         }
         _ => return Ok(()),
     };

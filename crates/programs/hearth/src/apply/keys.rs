@@ -4,7 +4,7 @@
 use super::KeyCommand;
 use super::cluster::{ClusterClient, unexpected_response};
 use crate::error::{CliError, Exit};
-use crate::output::write_stdout;
+use crate::output::{quote_argument, write_stdout};
 use hearth_api::{FileOperation, FileResult, KeyStep};
 use hearth_runtime::{poll_until_ok, random_json_id};
 use std::collections::BTreeSet;
@@ -21,7 +21,9 @@ pub(crate) fn rotate_key(socket: &Path, KeyCommand::Rotate: &KeyCommand) -> Resu
     let cluster = ClusterClient::open(socket, true)?;
     if let Some(node) = cluster.history.offline.first() {
         let error = CliError::new(Exit::Error, format!("{node} is offline, and could not rejoin without the new key"));
-        return Err(error.help(format!("start {node} first, or remove it with `hearth node remove {node}`")));
+        return Err(
+            error.help(format!("start {node} first, or remove it with `hearth node remove {}`", quote_argument(node)))
+        );
     }
 
     let (mut used, mut encrypts) = (BTreeSet::new(), false);

@@ -1,6 +1,7 @@
 //! Describes the guarantees of a configuration: its time budgets, its fencing, and the interruption that each fault
 //! causes with the configured timing.
 
+use crate::output::quote_argument;
 use hearth_config::{ClusterConfig, Config, HeartbeatPath, TAKEOVER_REACTION_TIME, Timing, max_fenced_failover_time};
 use hearth_display::clock;
 use hearth_types::{NodeName, ResourceSpec, with_clock_drift};
@@ -97,7 +98,8 @@ pub(crate) fn describe_fencing(cluster: &ClusterConfig) -> Vec<String> {
                 format!("{target}: the devices in its peer's ha.cf")
             }
             true => format!(
-                "{target}: no fence device; if it goes down, an operator must run `hearth node confirm-off {target}`"
+                "{target}: no fence device; if it goes down, an operator must run `hearth node confirm-off {}`",
+                quote_argument(target.as_str())
             ),
             false => format!("{target}: {}", levels.join(", then ")),
         }

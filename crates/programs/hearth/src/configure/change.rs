@@ -6,7 +6,7 @@ use super::merge::{diff_objects, three_way_merge};
 use super::text::{merge_update, object_lines, replace_objects};
 use super::{ChangeOptions, read_crm, read_sources};
 use crate::error::{CliError, Exit};
-use crate::output::{format_section, write_stdout};
+use crate::output::{format_section, quote_argument, write_stdout};
 use crate::plan::ChangePlan;
 use hearth_api::ChangeSource;
 use hearth_config::{FileKind, Level, Sources, crm_digest, find_changed_device, parse, without_devices};
@@ -86,7 +86,7 @@ pub(super) fn set_role(socket: &Path, id: &str, role: &str, directory: &Path) ->
     let needs_promotion = ["Promoted", "Unpromoted"].iter().any(|name| name.eq_ignore_ascii_case(role));
     if needs_promotion && unit.is_some_and(|unit| unit.meta(&model.defaults).promotable != Some(true)) {
         return Err(CliError::new(Exit::Negative, format!("{} is not a promotable clone", sanitize(id)))
-            .help(format!("to define one: hearth configure add ms {0}-clone {0}", sanitize(id))));
+            .help(format!("to define one: hearth configure add ms {0}-clone {0}", quote_argument(id))));
     }
 
     let new_text = super::text::with_target_role(&old_text, id, role).ok_or_else(|| {

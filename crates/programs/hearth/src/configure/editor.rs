@@ -4,6 +4,7 @@ use super::change::CrmChange;
 use super::text::{ObjectKey, merge_update, object_lines, parse_objects, replace_objects};
 use super::{ChangeOptions, read_crm};
 use crate::error::{CliError, Exit};
+use crate::output::quote_argument;
 use hearth_display::sanitize;
 use hearth_runtime::files;
 use std::collections::BTreeMap;
@@ -43,8 +44,9 @@ pub(super) fn edit_definitions(socket: &Path, ids: &[String], options: &ChangeOp
         // Keep the file, or a single typo would discard all of the operator's work.
         let update = if ids.is_empty() { "" } else { "--update " };
         let remedy = format!(
-            "your edits are saved in {0}; correct them, then run `hearth configure load {update}{0}`",
-            path.display()
+            "your edits are saved in {}; correct them, then run `hearth configure load {update}{}`",
+            path.display(),
+            quote_argument(&path)
         );
         return result.map_err(|error| error.help(remedy));
     }

@@ -1,7 +1,7 @@
 //! `hearth demo --stay`: keeps the cluster running, and provides scripts to inspect it and to inject faults.
 
 use super::runner::{ALDER, BIRCH, DemoCluster, SERVICE_IP, UDP_PORT};
-use crate::output::write_stdout;
+use crate::output::{quote_argument, write_stdout};
 use hearth_display::{OutputStyle, Page, Tone};
 use hearth_lab::{Client, Namespaces, Net, millis, now};
 use std::net::SocketAddrV4;
@@ -24,7 +24,7 @@ pub(super) fn keep_running(demo: &DemoCluster, style: &OutputStyle) -> anyhow::R
     write_wrapper(demo, &directory.join("client.sh"), demo.lab().client())?;
     write_wrapper(demo, &directory.join("switch.sh"), demo.lab().switch())?;
 
-    let directory_name = directory.display();
+    let directory_name = quote_argument(directory);
     let mut page = Page::new(style);
     page.push("").end_line();
     page.push_line(

@@ -4,6 +4,7 @@
 use super::{Drill, SETTLE_TIMEOUT, StepOutcome};
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::{CliError, Exit};
+use crate::output::quote_argument;
 use crate::status::fetch_status;
 use anyhow::{Context, anyhow, bail};
 use hearth_api::{FenceAttemptView, NodeView, Request, Status};
@@ -46,7 +47,9 @@ impl IdleNode {
         let active: Vec<String> = active.map(|resource| sanitize(&resource.id).into_owned()).collect();
         if !active.is_empty() {
             let text = format!("{name} is running {}, and a drill only fences an idle node", active.join(", "));
-            return Err(refusal(text).help(format!("move its groups away first: hearth move --from {name}")));
+            return Err(
+                refusal(text).help(format!("move its groups away first: hearth move --from {}", quote_argument(name)))
+            );
         }
 
         if !status.maintenance.is_empty() {

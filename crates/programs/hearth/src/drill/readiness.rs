@@ -2,7 +2,7 @@
 
 use crate::connection::{query, reply_error};
 use crate::error::{CliError, Exit};
-use crate::output::write_stdout;
+use crate::output::{quote_argument, write_stdout};
 use hearth_api::{FileOperation, FileResult, GroupReadiness, GroupView, NodeView, Reply, Request, Status, TestResult};
 use hearth_display::clock::format_duration_ms;
 use hearth_display::{OutputStyle, Page, Tone};
@@ -82,8 +82,10 @@ fn add_failed_starts(status: &Status, node: &NodeView, result: &mut GroupReadine
         for test in result.tests.iter_mut().filter(|test| test.subject == resource && test.result != TestResult::Failed)
         {
             test.result = TestResult::Failed;
-            test.text =
-                format!("its last start here failed ({reason}); after the repair, run `hearth clear {resource}`");
+            test.text = format!(
+                "its last start here failed ({reason}); after the repair, run `hearth clear {}`",
+                quote_argument(resource)
+            );
         }
     }
 }

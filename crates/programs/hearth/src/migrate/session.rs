@@ -2,6 +2,7 @@
 
 use super::protocol::{HelperRequest, HelperResponse, NodeFacts};
 use crate::error::{CliError, Exit};
+use crate::output::quote_argument;
 use crate::remote::SshHost;
 use hearth_import::FileSource;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -117,7 +118,10 @@ impl NodeSessions {
         for host in hosts {
             let mut session = HelperSession::open(host)?;
             let help = |error: CliError| {
-                error.help(format!("this command must work without a prompt: ssh {host} hearth --version"))
+                error.help(format!(
+                    "this command must work without a prompt: ssh {} hearth --version",
+                    quote_argument(host)
+                ))
             };
             let HelperResponse::Facts(facts) = session.call(&HelperRequest::Survey).map_err(help)? else {
                 return Err(unexpected_response());

@@ -3,6 +3,7 @@
 pub(crate) mod fleet;
 
 use crate::error::{CliError, Exit};
+use crate::output::quote_argument;
 use hearth_display::{sanitize, shell_quote};
 use std::ffi::{OsStr, OsString};
 use std::io::{ErrorKind, IsTerminal, Write};
@@ -87,10 +88,8 @@ impl SshHost {
         match output.status.code() {
             Some(0) if !matches!(written, Some(Err(_))) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
             Some(SSH_CONNECTION_FAILED) => {
-                Err(CliError::new(Exit::Error, format!("cannot connect to {}: {stderr}", self.0)).help(format!(
-                    "this command must work without a prompt: ssh {} true",
-                    shell_quote(self.0.as_ref()).display()
-                )))
+                Err(CliError::new(Exit::Error, format!("cannot connect to {}: {stderr}", self.0))
+                    .help(format!("this command must work without a prompt: ssh {} true", quote_argument(&self.0))))
             }
             _ => Err(CliError::new(Exit::Error, format!("the command failed on {}: {stderr}", self.0))),
         }

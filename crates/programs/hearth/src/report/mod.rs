@@ -7,7 +7,7 @@ pub(crate) mod recording;
 
 use crate::connection::{RESPONSE_TIMEOUT, query};
 use crate::error::{CliError, Exit};
-use crate::output::write_stdout;
+use crate::output::{quote_argument, write_stdout};
 use crate::past_events;
 use crate::status::fetch_status;
 use archive::{FinishedReport, ReportArchive, ReportContent};
@@ -169,9 +169,8 @@ fn add_logs(options: &ReportOptions, configuration: &ConfigFacts, archive: &mut 
 
 /// Describes what the report contains and what it lacks, and how to open it.
 fn render_summary(report: &FinishedReport, configuration: &ConfigFacts, file: &Path) -> String {
-    let file = file.display();
     let masking_note = if configuration.unreadable_files.is_empty() { ", without keys and passwords" } else { "" };
-    let mut text = format!("{file}: {} files{masking_note}.{}\n", report.names.len(), report.notes);
+    let mut text = format!("{}: {} files{masking_note}.{}\n", file.display(), report.names.len(), report.notes);
     for path in &configuration.unreadable_files {
         let path = path.display();
         let _ = writeln!(
@@ -182,6 +181,7 @@ fn render_summary(report: &FinishedReport, configuration: &ConfigFacts, file: &P
 
     text.push_str("Review the archive before you share it: it contains host names and addresses.\n");
     let incarnations = report.names.iter().filter(|name| name.ends_with(".rec")).count();
+    let file = quote_argument(file);
     if incarnations > 0 {
         let _ = writeln!(text, "To replay its newest recording: hearth replay {file}");
     }

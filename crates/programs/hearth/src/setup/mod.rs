@@ -9,12 +9,12 @@ mod survey;
 mod trial;
 
 use crate::error::{CliError, Exit};
-use crate::output::{ask_yes, write_stdout};
+use crate::output::{ask_yes, quote_argument, write_stdout};
 use crate::remote::SshHost;
 use clap::Args;
 use files::{GeneratedFiles, generate_files};
 use hearth_config::{FileKind, file_contains_secret};
-use hearth_display::{sanitize, shell_quote};
+use hearth_display::sanitize;
 use std::io::Read;
 use std::path::Path;
 use steps::CONFIG_DIR;
@@ -113,18 +113,14 @@ fn check_words(options: &SetupOptions) -> Result<(), CliError> {
 /// Runs a drill on `node` if the operator agrees, and otherwise shows its command.
 fn offer_drill(node: &SurveyedNode, options: &SetupOptions, serves_http: bool) -> Result<Exit, CliError> {
     let name = &options.name;
-    let port: &[&str] = if serves_http { &["--port", "80"] } else { &[] };
-    let arguments = [&["drill", name], port].concat();
+    let command = format!("hearth drill {}{}", quote_argument(name), if serves_http { " --port 80" } else { "" });
     write_stdout(&format!("A drill moves {name} to another node and back, to prove that it starts there.\n"))?;
     if options.yes || !ask_yes("Type yes to run it now: ")? {
-        write_stdout(&format!("To run it later, on {}: hearth {}\n", node.name, arguments.join(" ")))?;
+        write_stdout(&format!("To run it later, on {}: {command}\n", node.name))?;
         return Ok(Exit::Success);
     }
 
-    // The daemons have accepted the name, so it has no character that the shell would interpret.
-    let output = node
-        .host
-        .run_script(&format!("hearth {} --yes 2>&1 || echo '{DRILL_FAILED_MESSAGE}'\n", arguments.join(" ")))?;
+    let output = node.host.run_script(&format!("{command} --yes 2>&1 || echo '{DRILL_FAILED_MESSAGE}'\n"))?;
     write_stdout(&hearth_display::sanitize_lines(&output))?;
     write_stdout("\n")?;
     Ok(if output.contains(DRILL_FAILED_MESSAGE) { Exit::Negative } else { Exit::Success })
@@ -159,8 +155,8 @@ fn start_daemons(nodes: &[SurveyedNode], services: &[String]) -> Result<(), CliE
     error.text = format!("hearthd is not running on {}: {}", node.name, error.text);
     for node in std::iter::once(node).chain(failed.map(|(node, _)| node)) {
         let command = if node.has_systemd { "systemctl enable --now hearthd" } else { "hearthd --supervise" };
-        let host = shell_quote(node.host.name().as_ref());
-        let text = format!("its files are written; after the fix, run: ssh {} {command}", host.display());
+        let host = quote_argument(node.host.name());
+        let text = format!("its files are written; after the fix, run: ssh {host} {command}");
         error.help.push(text);
     }
     Err(error)

@@ -1,6 +1,7 @@
 //! Collects the facts about a host that is to become a node.
 
 use crate::error::{CliError, Exit};
+use crate::output::quote_argument;
 use crate::remote::SshHost;
 use hearth_display::shell_quote;
 use std::net::Ipv4Addr;
@@ -80,7 +81,7 @@ pub(super) fn survey_node(host: &SshHost, names: &[String], replace: bool) -> Re
     }
     if has_fact("running yes") {
         let error = CliError::new(Exit::Error, format!("hearthd is already running on {host}"));
-        let command = format!("hearth --node {}", shell_quote(host.as_ref()).display());
+        let command = format!("hearth --node {}", quote_argument(host));
         return Err(error.help(match replace {
             true => format!("to stop its cluster and all services: {command} stop --all"),
             false => format!("to see its status: {command} status"),

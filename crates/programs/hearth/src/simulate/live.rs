@@ -4,7 +4,7 @@ use super::WhyNotOptions;
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::crm_file::{self, CrmFile};
 use crate::error::{CliError, Exit};
-use crate::output::write_stdout;
+use crate::output::{quote_argument, write_stdout};
 use hearth_api::{NodeScore, PlacementCandidate, Reply, Request, ScorePart};
 use hearth_display::{OutputStyle, Page, Tone};
 use std::path::Path;
@@ -77,6 +77,6 @@ fn placement_advice(name: &str, target: &PlacementCandidate) -> Option<String> {
         None => target
             .reason
             .starts_with("could run it")
-            .then(|| format!("to run it there: hearth move {name} {}", target.node)),
+            .then(|| format!("to run it there: hearth move {} {}", quote_argument(name), quote_argument(&target.node))),
     }
 }

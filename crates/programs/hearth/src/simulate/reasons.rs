@@ -1,8 +1,9 @@
 //! Describes the scores that count for and against each node.
 
 use super::WhyNotOptions;
-use crate::crm_file::CrmFile;
+use crate::crm_file::{CrmFile, STDIN_NAME};
 use crate::error::{CliError, Exit};
+use crate::output::quote_argument;
 use hearth_display::{OutputStyle, Page, Tone};
 use hearth_model::Score;
 use hearth_scheduler::score::{NotRunningReason, ScoreComponent, ScoreReason, UnitExplanation};
@@ -43,9 +44,10 @@ fn find_unit<'w>(
 ) -> Result<(&'w UnitExplanation, usize), CliError> {
     let units = file.model.units.iter().zip(explanations);
     let mut matching = units.filter(|(unit, _)| unit.names().any(|id| id.text == name));
+    let path = if file.name == STDIN_NAME { "-" } else { &file.name };
     let (unit, explanation) = matching.next().ok_or_else(|| {
         CliError::new(Exit::Usage, format!("unknown resource `{name}` in {}", file.name))
-            .help(format!("hearth simulate --config {} lists them", file.name))
+            .help(format!("hearth simulate --config {} lists them", quote_argument(path)))
     })?;
     Ok((explanation, unit.members.iter().position(|member| member.id.text == name).unwrap_or(0)))
 }
