@@ -1,8 +1,10 @@
-//! Suggests the Hearth command for a command of `crm`, `pcs`, `crm_resource` or a similar tool.
+//! Suggests the Hearth command for a command of `crm`, `pcs`, `crm_resource` or a similar tool, and for a verb without its noun.
 //! Nothing is run, because the suggested command does not always have the same effect as the original.
 
+use crate::args::{Cli, EVERYDAY_COMMANDS};
 use crate::error::{CliError, Exit};
 use crate::output::quote_argument;
+use clap::CommandFactory;
 use clap::error::ContextKind;
 use hearth_display::sanitize;
 use std::process::ExitCode;
@@ -142,6 +144,7 @@ const ADVICE_BY_KEYWORDS: &[(&[&str], &str)] = &[
     (&["logs"], "`hearth timeline`, or `journalctl -u hearthd`"),
     (&["failover"], "`hearth move {}{ NODE}`"),
     (&["switchover"], "`hearth move {}{ NODE}`"),
+    (&["test"], "`hearth fence test NODE`"),
 ];
 
 /// Maps the commands that Hearth has removed to advice. Only the name of the command is compared, because a resource may have
@@ -254,13 +257,38 @@ fn suggest_command(words: &[String]) -> Option<String> {
     Some(advice.replace("{NODE}", node).replace("{}", subject))
 }
 
+/// Returns the command lines in which a noun precedes `verb`, which was typed without one. Everyday commands come first.
+fn commands_with_noun(words: &[String], verb: &str) -> Vec<String> {
+    let (before, after) = words.split_at(words.iter().position(|word| word == verb).unwrap_or_default());
+    let cli = Cli::command();
+    // Each global option has a value. Any other word before the verb is a noun.
+    let is_option = |index: usize| before[index.saturating_sub(1)..=index].iter().any(|word| word.starts_with("--"));
+    let nouns = cli.get_subcommands().filter(|noun| noun.find_subcommand(verb).is_some());
+    let mut nouns = Vec::from_iter(nouns.map(clap::Command::get_name).filter(|_| (0..before.len()).all(is_option)));
+    nouns.sort_by_key(|noun| !EVERYDAY_COMMANDS.contains(noun));
+
+    let quoted = |words: &[String]| words.iter().map(|word| quote_argument(word) + " ").collect::<String>();
+    let (before, after) = (quoted(before), quoted(after));
+    nouns.iter().map(|noun| format!("`hearth {before}{noun} {}`", after.trim_end())).collect()
+}
+
 /// Returns an error with advice for an unknown subcommand of `hearth`, or `None` if there is no advice.
 pub(crate) fn unknown_command_error(words: &[String], error: &clap::Error) -> Option<CliError> {
-    let command = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
-    let removed = REMOVED_COMMANDS.iter().find(|(name, _)| command.as_deref() == Some(name));
-    let suggestion = removed.map(|(_, advice)| (*advice).to_owned()).or_else(|| suggest_command(words))?;
+    let command = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string).unwrap_or_default();
+    let removed = REMOVED_COMMANDS.iter().find(|(name, _)| command == *name).map(|(_, advice)| (*advice).to_owned());
+    let mut suggestions = if removed.is_some() { Vec::new() } else { commands_with_noun(words, &command) };
+
+    // The table also matches the names after a verb, so the verb alone decides whether it applies.
+    let is_in_table = suggestions.is_empty() || suggest_command(std::slice::from_ref(&command)).is_some();
+    if let Some(advice) = removed.or_else(|| suggest_command(words).filter(|_| is_in_table)) {
+        suggestions.retain(|suggestion| !advice.contains(suggestion.trim_end_matches('`')));
+        suggestions.insert(0, advice);
+    }
+
+    let (first, others) = suggestions.split_first()?;
     let typed = words.iter().map(|word| sanitize(word)).collect::<Vec<_>>().join(" ");
-    Some(CliError::new(Exit::Usage, format!("there is no `hearth {typed}`")).help(format!("use {suggestion}")))
+    let error = CliError::new(Exit::Usage, format!("there is no `hearth {typed}`")).help(format!("use {first}"));
+    Some(others.iter().fold(error, |error, other| error.help(format!("or {other}"))))
 }
 
 /// Returns an error with advice for an argument after a command that takes none, or `None` if there is no advice.
@@ -294,7 +322,35 @@ pub(crate) fn print_advice_as(program: &str, words: &[String]) -> ExitCode {
 
 #[cfg(test)]
 mod tests {
-    use super::suggest_command;
+    use super::*;
+    use clap::Parser;
+
+    /// Returns the lines of advice for a command line with an unknown command.
+    fn advice(typed: &str) -> Vec<String> {
+        let words = Vec::from_iter(typed.split(' ').map(str::to_owned));
+        let error = Cli::try_parse_from(["hearth"].into_iter().chain(typed.split(' '))).unwrap_err();
+        unknown_command_error(&words, &error).map(|error| error.help).unwrap_or_default()
+    }
+
+    #[test]
+    fn every_verb_without_its_noun_suggests_the_whole_command() {
+        let cli = Cli::command();
+        for noun in cli.get_subcommands() {
+            for verb in noun.get_subcommands().map(clap::Command::get_name) {
+                let expected = format!("`hearth {} {verb}", noun.get_name());
+                assert!(cli.find_subcommand(verb).is_some() || advice(verb).concat().contains(&expected), "{expected}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_suggestion_for_a_verb_keeps_its_arguments() {
+        assert_eq!(advice("drain logs"), ["use `hearth node drain logs`", "or `hearth lvs drain logs`"]);
+        assert_eq!(advice("--node h2 load a;b --yes"), ["use `hearth --node h2 configure load 'a;b' --yes`"]);
+        assert_eq!(advice("restart web"), ["use `hearth resource restart web`"]);
+        assert_eq!(advice("test"), ["use `hearth fence test NODE`", "or `hearth alert test`"]);
+        assert_eq!(advice("key drain"), [""; 0]);
+    }
 
     /// Guards against an operator typing the command of another cluster manager during an incident, and getting only
     /// "unrecognized subcommand".
