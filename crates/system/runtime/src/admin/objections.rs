@@ -15,8 +15,11 @@ pub(super) enum Objection<'a> {
     StrandedGroup(&'a str),
     /// An edited script fails on `node`, although the present one works.
     BrokenScript { node: &'a str, reason: &'a str },
-    /// A resource that a running service would need cannot start anywhere. Without a `reason`, a file or interface is missing.
-    UnstartableResource { id: &'a str, reason: Option<&'a str> },
+    /// A resource that a running service would need cannot start anywhere.
+    UnreadyResource { id: &'a str, reason: &'a str },
+    /// The agent, program or interface of such a resource is missing everywhere. `name` is the interface or the agent, unless the
+    /// id includes it.
+    MissingPrerequisite { id: &'a str, name: Option<&'a str> },
     /// A new agent is missing everywhere, but one with a similar name exists.
     MisspelledAgent { title: &'a str, advice: &'a str },
     /// A new required check fails everywhere.
@@ -53,8 +56,13 @@ pub(super) fn find_objections<'a>(
     if let Some(first) = hosts().next() {
         let is_missing = |id: &&String| hosts().all(|host| host.missing.iter().any(|ids| ids.contains(id)));
         objections.extend(first.missing.iter().flatten().filter(is_missing).map(|id| {
-            let reason = hosts().find_map(|host| host.unready.get(id)).map(String::as_str);
-            Objection::UnstartableResource { id, reason }
+            let Some(reason) = hosts().find_map(|host| host.unready.get(id)) else {
+                let spec = new.resources.resources().map(|(_, spec)| spec).find(|spec| spec.id.as_str() == id);
+                let name =
+                    spec.and_then(|spec| spec.address().map_or(Some(&*spec.agent), |it| it.interface.as_deref()));
+                return Objection::MissingPrerequisite { id, name: name.filter(|name| !id.contains(name)) };
+            };
+            Objection::UnreadyResource { id, reason }
         }));
         let typos = first.misspelled.iter().filter(|(key, _)| hosts().all(|host| host.misspelled.contains_key(*key)));
         objections.extend(typos.map(|(title, advice)| Objection::MisspelledAgent { title, advice }));
@@ -100,11 +108,10 @@ impl Objection<'_> {
             ),
             Objection::StrandedGroup(reason) => format!("{reason}; correct the cause"),
             Objection::BrokenScript { node, reason } => format!("an edited script fails on {node}: {reason}"),
-            Objection::UnstartableResource { id, reason: Some(reason) } => {
-                format!("{cannot} start {id} ({reason}), {harm}")
-            }
-            Objection::UnstartableResource { id, reason: None } => {
-                format!("{lacks} the agent, program or interface of {id}, {harm}")
+            Objection::UnreadyResource { id, reason } => format!("{cannot} start {id} ({reason}), {harm}"),
+            Objection::MissingPrerequisite { id, name } => {
+                let name = name.map(|name| format!(" ({name})")).unwrap_or_default();
+                format!("{lacks} the agent, program or interface of {id}{name}, {harm}")
             }
             Objection::MisspelledAgent { title, advice } => format!("on {nodes}, {title}; {advice}"),
             Objection::FailingCheck { name, reason } => format!(
@@ -165,7 +172,7 @@ mod tests {
         let (healthy, witness) =
             (FileCheck { missing: Some(Vec::new()), ..FileCheck::default() }, FileCheck::default());
         let all_faults = [
-            Objection::UnstartableResource { id: "web", reason: None },
+            Objection::MissingPrerequisite { id: "web", name: None },
             Objection::MisspelledAgent { title: "no script", advice: "why" },
             Objection::FailingCheck { name: "needs::x", reason: "why" },
         ];
