@@ -143,11 +143,14 @@ fn pair_works_over_a_9600_baud_line() {
 
     let started_at = now();
     let timeout = Duration::from_secs(40);
-    let formed = testbed.cluster.wait_for_status("a", timeout, "the pair is formed and serves", |status| {
-        status.health == "ok" && status.quorum && status.groups.iter().all(|group| group.state == "started")
-    });
-    if let Err(error) = formed {
-        testbed.fail(&format!("{error:#}"));
+    // Each decision reaches the other node seconds later.
+    for name in ["a", "b"] {
+        let formed = testbed.cluster.wait_for_status(name, timeout, "the pair is formed and serves", |status| {
+            status.health == "ok" && status.quorum && status.groups.iter().all(|group| group.state == "started")
+        });
+        if let Err(error) = formed {
+            testbed.fail(&format!("{error:#}"));
+        }
     }
     println!("formed over 9600 baud within {} ms", (now() - started_at) / ms(1));
 

@@ -51,9 +51,9 @@ fn feed_inputs(recorder: &mut Recorder, controller: &mut Controller, mut now: Ti
         controller.handle(now, input.clone(), &mut out);
         recorder.record(now, input, &out);
         recorder.flush_if_due(now);
-        while recorder.lost_inputs > 0 {
+        // A writer that lags would request the next part late, so the sizes of the parts would depend on the load.
+        while recorder.queued_commands.load(Ordering::Relaxed) > 0 {
             std::thread::yield_now();
-            recorder.flush();
         }
     }
     now
