@@ -72,6 +72,16 @@ fn r_mem_11_a_router_that_failed_earlier_does_not_prevent_a_failover() {
     }
 }
 
+/// Harm: the owner stops its groups when the backup node fails, because it blames its own port for a router that failed seconds before.
+#[test]
+fn r_mem_11_only_a_router_that_failed_just_before_the_peer_means_isolation() {
+    for phase in (0..1000).step_by(200) {
+        let begin = format!("{PAIR}; begin; run {phase}ms; router fails");
+        play(&format!("{begin}; run 3100ms; power-off b; run 4s; expect no event isolated; expect web started 1 on a"));
+        play(&format!("{begin}; run 900ms; {SILENCE_A}; run 4s; expect event isolated"));
+    }
+}
+
 #[test]
 fn r_mem_11_a_failing_router_does_not_disturb_a_healthy_pair() {
     play(&format!(

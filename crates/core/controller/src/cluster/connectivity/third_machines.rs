@@ -11,6 +11,9 @@ use std::time::Duration;
 const URGENT_INTERVAL: Duration = Duration::from_millis(50);
 /// The time between two rounds while this node is waiting for its network.
 const WAITING_INTERVAL: Duration = Duration::from_millis(200);
+/// The time for which a machine stays known after the end of its first unanswered round. That is two rounds after its last answer, so
+/// the machine stays known despite a lost probe, but is not blamed together with a peer that fails 3 s later.
+const FAILURE_MARGIN: Duration = Duration::from_millis(900);
 /// The number of unanswered rounds in a row that packet loss does not explain.
 const SILENT_ROUNDS: u32 = 8;
 
@@ -96,8 +99,8 @@ impl ThirdMachines {
 
     /// Returns true if the silence of the third machines would show that the network has failed.
     pub(crate) fn is_known(&self, heard_at: Option<Timestamp>, timing: &Timing) -> bool {
-        // The margin allows for a lost probe, and for the interval of the ping nodes.
-        let margin = THIRD_MACHINE_INTERVAL.max(timing.keepalive) * 3 / 2;
+        // The margin also allows for the interval of the ping nodes.
+        let margin = FAILURE_MARGIN.max(timing.keepalive * 3 / 2);
         self.is_known && self.failing_since.is_none_or(|since| heard_at.max(self.reached_at) < Some(since + margin))
     }
 
