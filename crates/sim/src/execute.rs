@@ -97,6 +97,13 @@ impl Simulator {
             Output::Reply { token, reply, more } => self.handle_reply(node, token, *reply, more),
             Output::ReplyLater { token, reply, more } => self.handle_reply(node, token, reply.get().clone(), more),
             Output::Plan { number, .. } => self.schedule_plan(node, number),
+            Output::SaveOutages(history) => host.outage_history = history,
+            Output::Review(review) => {
+                let (incarnation, report) = (host.incarnation, review.get().report.clone());
+                report
+                    .into_iter()
+                    .for_each(|report| self.schedule(ms(1), SimEvent::Reviewed { node, incarnation, report }));
+            }
             Output::Event(event) => self.handle_event(node, event),
             Output::Halt { .. } => {
                 host.absent_since = Some(now);

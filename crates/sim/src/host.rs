@@ -194,6 +194,8 @@ pub struct Host {
     pub stop_count: u32,
     /// A status that was captured once and is never updated. Only the mutant `StaleStatus` reports it.
     pub stale_status: Option<Status>,
+    /// The outage history on the disk.
+    pub outage_history: hearth_controller::OutageHistory,
     /// The random generator for this host's disk and agents.
     pub rng: Rng,
 }
@@ -287,6 +289,7 @@ impl Host {
             start_counts: BTreeMap::new(),
             stop_count: 0,
             stale_status: None,
+            outage_history: Default::default(),
             rng,
         }
     }

@@ -155,6 +155,8 @@ pub struct Layout {
     pub prefers_owner: bool,
     /// True if every node has an alert script.
     pub alerts: bool,
+    /// True if the drivers store the outage history and review the findings, as hearthd does.
+    pub records_outages: bool,
     /// The node that is added to or removed from the list of nodes during the run.
     pub changing_node: Option<usize>,
     /// True if the changing node is being added. It is then the last node, and initially only its own ha.cf lists it.
@@ -223,6 +225,7 @@ impl Layout {
             has_retry_window: false,
             prefers_owner: false,
             alerts: false,
+            records_outages: false,
             changing_node: None,
             adds_node: false,
         }

@@ -192,4 +192,6 @@ pub enum Mutant {
     ForgetsDefaultRouter,
     /// The probes for third machines stay slow while a takeover is waiting for them.
     IgnoresProbePace,
+    /// A daemon starts without the outage history, so a time in which all nodes were off counts as served.
+    ForgetsOutages,
 }

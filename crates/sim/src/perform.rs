@@ -305,7 +305,10 @@ impl Simulator {
             SimEvent::Planned { node, incarnation, number } if self.site.hosts[node].incarnation == incarnation => {
                 self.feed_input(node, Input::Planned { number });
             }
-            SimEvent::Planned { .. } => {}
+            SimEvent::Reviewed { node, incarnation, report } if self.site.hosts[node].incarnation == incarnation => {
+                self.feed_input(node, Input::Reviewed(report));
+            }
+            SimEvent::Planned { .. } | SimEvent::Reviewed { .. } => {}
             SimEvent::ChangeNodeList(change) => self.advance_node_list_change(*change),
             SimEvent::SlotPoll { node, incarnation } => self.poll_slot(node, incarnation),
             SimEvent::SlotResult { node, incarnation, result } => self.report_slot_read(node, incarnation, result),

@@ -89,6 +89,8 @@ pub enum SimEvent {
     BootFlap { node: usize, is_up: bool },
     /// A daemon's planning thread has finished.
     Planned { node: usize, incarnation: u64, number: u64 },
+    /// A driver has computed a review of the findings.
+    Reviewed { node: usize, incarnation: u64, report: hearth_controller::ConditionReport },
     /// A thawed daemon begins to process its backlog.
     Wake { node: usize, incarnation: u64 },
     /// A mutant issues a request, and repeats it `remaining` more times.

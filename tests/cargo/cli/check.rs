@@ -32,7 +32,9 @@ fn valid_configuration_is_reported_with_its_timing_guarantees() {
     let output = run_check(dir.path());
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
-    for expected in ["is valid", "Not fenced: ", "deadtime                 2s", "= 1.1s to spare", "at most 2.1 s"] {
+    for expected in
+        ["is valid", "Nodes are not fenced.", "deadtime                 2s", "= 1.1s to spare", "at most 2.1 s"]
+    {
         assert!(text.contains(expected), "no `{expected}` in {text}");
     }
     assert!(!text.contains("a-key-that-is-long"), "{text}");

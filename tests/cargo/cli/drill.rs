@@ -127,7 +127,7 @@ fn only_a_fault_prevents_a_drill() {
     let (output, _) = run_drill(status.clone(), port, |_| {});
     assert_eq!(output.status.code(), Some(0), "{output:?}");
 
-    status.degrade();
+    (status.health, status.is_only_unprotected) = ("degraded".into(), false);
     let (output, _) = run_drill(status, port, |_| {});
     assert!(String::from_utf8_lossy(&output.stderr).contains("not healthy"), "{output:?}");
 }

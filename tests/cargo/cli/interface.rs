@@ -19,7 +19,7 @@ fn read_cli_manual() -> String {
 }
 
 /// The JSON path prefix of each struct in the status.
-const JSON_PATH_PREFIXES: [(&str, &str); 24] = [
+const JSON_PATH_PREFIXES: [(&str, &str); 26] = [
     ("Status", ""),
     ("EpochStatus", "epoch."),
     ("LastChange", "last_change."),
@@ -36,6 +36,8 @@ const JSON_PATH_PREFIXES: [(&str, &str); 24] = [
     ("MaintenanceView", "maintenance[]."),
     ("AvailabilityView", "served[]."),
     ("OutageView", "served[].outages[]."),
+    ("MoveView", "moves[]."),
+    ("FindingView", "findings[]."),
     ("Counters", "counters."),
     ("FailoverCount", "counters.failovers[]."),
     ("FailureCount", "counters.failures[]."),
@@ -52,7 +54,7 @@ fn every_json_field_is_documented() {
     let mut missing = Vec::new();
     let mut checked = 0;
 
-    for source in ["status/mod.rs", "status/counters.rs", "reply.rs"] {
+    for source in ["status/mod.rs", "status/counters.rs", "status/outage.rs", "finding/mod.rs", "reply.rs"] {
         let path = format!("{}/crates/core/api/src/{source}", env!("CARGO_MANIFEST_DIR"));
         let mut prefix = None;
         let mut is_hidden = false;
@@ -66,7 +68,16 @@ fn every_json_field_is_documented() {
             {
                 prefix =
                     JSON_PATH_PREFIXES.iter().find(|(struct_name, _)| *struct_name == name).map(|(_, prefix)| *prefix);
-                let is_outside_status = ["Explanation", "PlacementCandidate", "NodeScore", "ScorePart"].contains(&name);
+                let is_outside_status = [
+                    "Explanation",
+                    "PlacementCandidate",
+                    "NodeScore",
+                    "ScorePart",
+                    "LatestFailover",
+                    "Finding",
+                    "GroupDown",
+                ]
+                .contains(&name);
                 assert!(
                     prefix.is_some() || is_outside_status,
                     "{name} is new: add its JSON path to JSON_PATH_PREFIXES, and document it"

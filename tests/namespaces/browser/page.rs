@@ -91,6 +91,49 @@ fn the_timeline_is_filtered_and_keeps_its_filter_across_updates() {
     browser.wait_until("document.activeElement.id == 'search' && document.getElementById('level-all').checked");
 }
 
+#[test]
+#[ignore = "needs Chromium: ./run browser"]
+fn planned_work_is_neither_healthy_nor_a_failover() {
+    let pair = WebPair::start(FENCING_CONFIG);
+    pair.start_web_server_with("web2", &["--cluster", "berlin=http://127.0.0.1:6694"]);
+    let browser =
+        Browser::open_on_host(pair.cluster.lab.host("web2").unwrap(), LAPTOP_SCREEN, "http://127.0.0.1:6694/");
+    let expect_text = |id: &str, pattern: &str| {
+        browser.wait_until(&format!("/{pattern}/s.test(document.querySelector('{id}')?.innerText)"))
+    };
+    let run = |args: &[&str]| _ = pair.cluster.run_command("web1", args).unwrap();
+
+    run(&["resource", "stop", "mail"]);
+    expect_text("#head", "Planned work.*hearth resource start");
+    run(&["node", "drain", "web1"]);
+    expect_text("#head", "Planned work.*hearth node online web1.*hearth resource start");
+    expect_text(".moves li", "shop moved to web2.*web1 was drained");
+    let moves = pair.wait_for_status("web2", "has a status", |_| true).moves.len();
+
+    run(&["resource", "restart", "nginx"]);
+    expect_text("#timeline", "restart of nginx");
+    assert_eq!(
+        pair.wait_for_status("web2", "shop is running", |status| !status.groups[0].is_down()).moves.len(),
+        moves
+    );
+    run(&["maintenance", "on"]);
+    expect_card(&browser, "berlin", "planned work");
+}
+
+#[test]
+#[ignore = "needs Chromium: ./run browser"]
+fn the_timeline_shows_a_link_that_has_returned() {
+    let pair = WebPair::start(FENCING_CONFIG);
+    let browser = open_page(&pair);
+    let expect_newest = |text: &str| {
+        browser.wait_until(&format!("{VISIBLE_EVENTS}.find((it) => /link on eth1|eth1 has a link/.test(it.innerText))?.innerText.includes({text:?})"))
+    };
+    pair.cluster.lab.pull_cables("web2", &[hearth_lab::Net::Heartbeat]).unwrap();
+    expect_newest("No link on eth1");
+    pair.cluster.lab.reconnect_cables("web2", &[hearth_lab::Net::Heartbeat]).unwrap();
+    expect_newest("eth1 has a link");
+}
+
 /// Waits until the diagram shows a node in this tone, with this number of broken cables, and describes it with `text`.
 fn expect_drawn_node(browser: &Browser, node: &str, (tone, broken_cables): (&str, usize), text: &str) {
     let drawn = format!("#diagram [data-node={node}]");

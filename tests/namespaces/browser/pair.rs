@@ -86,8 +86,14 @@ impl WebPair {
 
     /// Starts `hearth web` on a node, and waits until it responds.
     pub fn start_web_server(&self, node: &str) {
+        self.start_web_server_with(node, &[]);
+    }
+
+    /// Starts `hearth web` with these options.
+    pub fn start_web_server_with(&self, node: &str, options: &[&str]) {
+        let command = [&[env!("CARGO_BIN_EXE_hearth"), "web"], options].concat();
         let log = self.cluster.lab.host_dir(node).join("log/web.log");
-        self.cluster.lab.host(node).unwrap().spawn_detached(&[env!("CARGO_BIN_EXE_hearth"), "web"], &[], &log).unwrap();
+        self.cluster.lab.host(node).unwrap().spawn_detached(&command, &[], &log).unwrap();
         self.wait_for_metrics(node, "hearth_up 1");
     }
 

@@ -70,7 +70,7 @@ fn in_a_full_split_one_node_fences_the_other_and_continues() {
     let mut testbed = start_pair();
     for name in ["a", "b"] {
         testbed.wait_for_status(name, "b has the first turn, because its ping node answers", |status| {
-            status.prefixed_attributes("b", "fence-turn").any(|(_, value)| value == "first")
+            status.node_facts("b").any(|fact| fact == (hearth_api::NodeFact::FenceTurn, "first"))
         });
     }
     let from = testbed.cluster.lab.drop_packets("a", &Net::ALL, &Direction::BOTH).unwrap();

@@ -140,7 +140,10 @@ fn a_backup_that_does_not_reach_the_service_network_is_not_ready() {
 fn the_headline_shows_a_stopped_member_and_the_response_of_a_starting_check() {
     let testbed = start_pair("app check::/mnt/ha.d/resource.d/configtest", "");
     assert_command(&testbed, "resource stop app", 0, "");
-    wait_for_warning(&testbed, "shop is only partly running on a. app is disabled.");
+    wait_for_warning(
+        &testbed,
+        "shop is only partly running on a. app is disabled: run `hearth resource start app` to end that.",
+    );
 
     run_on(&testbed, "a", "touch /run/typo");
     assert_command(&testbed, "resource start app --no-wait", 0, "");

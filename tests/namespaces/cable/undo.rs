@@ -130,8 +130,9 @@ fn a_node_boots_although_its_files_have_errors() {
     edit_config(&testbed, "b", "ha.cf", |text| text + "deadtime soon\n");
     await_note();
     let status = testbed.cluster.status("a").unwrap();
-    let stored: Vec<_> = status.prefixed_attributes("b", "unusable-files").collect();
-    assert_eq!(stored, [("", "fallback")], "other releases read this attribute");
+    let stored: Vec<_> =
+        status.attributes.iter().filter(|it| it.name == "unusable-files").map(|it| &*it.value).collect();
+    assert_eq!(stored, ["fallback"], "other releases read this attribute");
     testbed.run_command("b", &["stop"]);
     testbed.cluster.start("b").unwrap();
     await_note();

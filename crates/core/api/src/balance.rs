@@ -127,3 +127,40 @@ pub enum RealServerState {
     /// An operator has drained the server. Existing connections are kept.
     Drained,
 }
+
+/// The real servers that a virtual server lacks.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct VirtualServerFault {
+    /// The virtual server.
+    pub service: String,
+    /// True if no real server is in service.
+    pub is_down: bool,
+    /// The fallback that is serving the clients.
+    pub fallback: Option<String>,
+    /// The real servers that have failed their checks, or are held back.
+    pub out_of_service: Vec<String>,
+}
+
+impl RealServerView {
+    /// Returns true if the real server gets new connections.
+    pub fn is_in_service(&self) -> bool {
+        matches!(self.state, RealServerState::Up | RealServerState::Unchecked)
+    }
+}
+
+impl VirtualServerView {
+    /// Returns `None` if the virtual server is healthy. A real server that an operator has drained is no fault, unless it was the last.
+    pub fn fault(&self) -> Option<VirtualServerFault> {
+        let failed =
+            self.real_servers.iter().filter(|it| matches!(it.state, RealServerState::Down | RealServerState::Held));
+        let out_of_service: Vec<String> = failed.map(|real_server| real_server.address.clone()).collect();
+        let is_down = !self.real_servers.iter().any(RealServerView::is_in_service);
+        let (service, fallback) = (self.service.clone(), self.fallback.clone());
+        (is_down || !out_of_service.is_empty()).then_some(VirtualServerFault {
+            service,
+            is_down,
+            fallback,
+            out_of_service,
+        })
+    }
+}

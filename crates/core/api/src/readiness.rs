@@ -1,6 +1,6 @@
 //! The results of a node's readiness tests.
 
-use crate::{AttributeScope, Status};
+use crate::{AttributeScope, AttributeView, Status};
 use alloc::borrow::ToOwned;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -69,11 +69,16 @@ impl Status {
 
     /// Returns the facts that a node has published, each with its value.
     pub fn node_facts<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (NodeFact<'a>, &'a str)> {
-        self.attributes.iter().filter_map(move |attribute| match &attribute.of {
-            AttributeScope::Run { node } | AttributeScope::Node { node } if node == name => {
-                Some((NodeFact::parse(&attribute.name)?, attribute.value.as_str()))
-            }
-            _ => None,
-        })
+        node_facts(&self.attributes, name)
     }
+}
+
+/// Returns the facts of the node `name` among `attributes`, each with its value.
+pub fn node_facts<'a>(attributes: &'a [AttributeView], name: &'a str) -> impl Iterator<Item = (NodeFact<'a>, &'a str)> {
+    attributes.iter().filter_map(move |attribute| match &attribute.of {
+        AttributeScope::Run { node } | AttributeScope::Node { node } if node == name => {
+            Some((NodeFact::parse(&attribute.name)?, attribute.value.as_str()))
+        }
+        _ => None,
+    })
 }

@@ -54,7 +54,7 @@ mod verification;
 mod versions;
 mod wire;
 
-pub use attribute::{AttributeChange, AttributeOwner, Attributes, MAX_ATTRIBUTE_BYTES};
+pub use attribute::{AttributeChange, AttributeOwner, Attributes, MAX_ATTRIBUTE_BYTES, MAX_ATTRIBUTES};
 pub use change::{ChangeKind, LastChange};
 pub use commands::{Author, PersistentCommand};
 pub use confirmation::FenceConfirmation;

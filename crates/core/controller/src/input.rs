@@ -300,15 +300,13 @@ pub enum Input {
     /// A hook of the group with these members was removed from the configuration. The response is
     /// [`Output::MembersStopped`].
     WatchMembers(std::collections::BTreeSet<ResourceId>),
-    /// The driver, which monitors the status, requests an alert about a condition.
-    Condition {
-        /// The condition that has begun or ended.
-        condition: crate::Condition,
-        /// False if the condition has ended.
-        holds: bool,
-        /// The text of the alert.
-        text: String,
-    },
+    /// The result of an [`Output::Review`].
+    Reviewed(crate::ConditionReport),
+    /// The history that the previous daemon has saved, or an empty one. Without this input, the node keeps no outage records, and
+    /// emits neither [`Output::SaveOutages`] nor [`Output::Review`].
+    OutageHistory(crate::OutageHistory),
+    /// The facts about the host have changed.
+    Host(crate::HostFacts),
     /// Several operations have finished. This input has the effect of an [`Input::Watched`] for each of `watched` and
     /// an [`Input::OpFinished`] for each of `results`, but costs one evaluation and one message to the DC.
     OpsFinished {

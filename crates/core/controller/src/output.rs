@@ -227,6 +227,11 @@ pub enum Output {
         /// True if further replies with this token will follow.
         more: bool,
     },
+    /// Compute a review of the findings on another thread, and send its report as [`Input::Reviewed`]. A newer review replaces it.
+    #[serde(skip_deserializing)]
+    Review(#[serde(skip)] Deferred<crate::Review>),
+    /// Store this history for the next daemon, in place of any earlier one.
+    SaveOutages(crate::OutageHistory),
     /// Call the removed hooks of these resources for the last time, because none of the resources is running on this
     /// node. This is the response to [`Input::WatchMembers`].
     MembersStopped(std::collections::BTreeSet<ResourceId>),

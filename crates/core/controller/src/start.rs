@@ -182,6 +182,8 @@ pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
         node_changes: NodeListChanges::default(),
         installer: crate::admin::versions::VersionInstaller::default(),
         verifier: None,
+        host: Default::default(),
+        review: Default::default(),
         merger: crate::admin::merge::MergeState::default(),
         requests: Requests::default(),
         next_deadline: (now, TimerKind::Keepalive),

@@ -32,7 +32,7 @@ pub use change::groups_stranded_by;
 pub use preview::HealthyPreview;
 pub use readiness::{Watchdog, cannot_fence_value, readiness_risk};
 pub use risk::Risk;
-pub use summary::{describe_choice, protection_summary};
+pub use summary::{describe_choice, protection_summary, status_summary};
 pub use takeover::{releases_data_unfenced, takeover_policy};
 
 use takeover::TakeoverOutcome;
@@ -153,7 +153,9 @@ impl ForecastInputs<'_> {
     /// Returns the groups that the loss of a node would affect, by their indices.
     fn group_losses(&self, lost: &NodeName) -> Vec<(usize, NodeLoss)> {
         let groups = &self.cluster_state.model.groups;
-        let running = || groups.iter().enumerate().filter(|(_, group)| self.owner(group).is_some());
+        let is_enabled = |group: &GroupSpec| !self.cluster_state.overrides.enabled_members(group).is_empty();
+        let running =
+            || groups.iter().enumerate().filter(|(_, group)| self.owner(group).is_some() && is_enabled(group));
         let loss = |successor: Option<NodeName>, risk: Option<Risk>| NodeLoss { node: lost.clone(), successor, risk };
 
         let (after, blocking_risk) = match self.predict_takeover(lost) {
@@ -184,7 +186,7 @@ impl ForecastInputs<'_> {
         let mut losses = Vec::new();
         for (index, group) in running() {
             let Destination { node, members, .. } = &predicted[index];
-            let is_whole = *members >= self.cluster_state.included_members(group).len();
+            let is_whole = *members >= expected_members(self.cluster_state, group);
             let is_covered = *members == 0 && group.clone_role().is_some_and(|role| served.contains(&role));
             if !is_covered && (node.as_ref() != self.owner(group) || !is_whole) {
                 losses.push((index, loss(node.clone(), outcome.risk(index, groups.len()))));
@@ -192,6 +194,11 @@ impl ForecastInputs<'_> {
         }
         losses
     }
+}
+
+/// Returns the number of members that should survive. A member that has just been disabled is still included in the assignment.
+fn expected_members(state: &ClusterState, group: &GroupSpec) -> usize {
+    state.included_members(group).len().min(state.overrides.enabled_members(group).len())
 }
 
 /// The planner's result for the loss of one node.
@@ -211,7 +218,7 @@ impl LossOutcome<'_> {
     fn risk(&mut self, index: usize, depth: usize) -> Option<Risk> {
         let state = self.inputs.cluster_state;
         let (group, Destination { node, members, blocker }) = (&state.model.groups[index], &self.destinations[index]);
-        let is_whole = *members >= state.included_members(group).len();
+        let is_whole = *members >= expected_members(state, group);
         match blocker {
             Some(DestinationBlocker::Held) => return Some(self.blocking_risk.clone()),
             Some(DestinationBlocker::Unmanaged) => return Some(Risk::Unmanaged),

@@ -9,11 +9,19 @@ use hearth_config::{ClusterConfig, Config};
 use hearth_fencer::TakeoverPolicy;
 use hearth_types::GroupSpec;
 
-/// Describes whether the groups would survive the loss of a node, and what the configuration does not protect from
+/// Describes whether the groups would survive the loss of a node, and everything that the configuration does not protect from
 /// (R-PAIR-4).
-///
-/// `forecast` is `None` on a node that is not a working member of the cluster.
 pub fn protection_summary(config: &Config, forecast: Option<(&ClusterState, &Forecast)>) -> String {
+    describe_protection(config, forecast, false)
+}
+
+/// Describes whether the groups would survive the loss of a node. A warning that every status repeats is not read, so there is one
+/// only if data can be lost. `forecast` is `None` on a node that is not a working member of the cluster.
+pub fn status_summary(config: &Config, forecast: Option<(&ClusterState, &Forecast)>) -> String {
+    describe_protection(config, forecast, true)
+}
+
+fn describe_protection(config: &Config, forecast: Option<(&ClusterState, &Forecast)>, is_brief: bool) -> String {
     let (settings, policy) = (&config.cluster, takeover_policy(&config.cluster, forecast.map(|(state, _)| state)));
     if settings.nodes.len() < 2 {
         return "Single node: no other node can take over if it fails.".into();
@@ -54,12 +62,15 @@ pub fn protection_summary(config: &Config, forecast: Option<(&ClusterState, &For
         }
     };
 
-    let fencing = if policy.has_fencing && !settings.fencing.is_simulated() { "Fenced" } else { "Not fenced" };
-    let summary = forecast.map_or_else(
-        || "this node cannot predict a failover now.".into(),
-        |prediction| describe_risks(config, prediction),
-    );
-    format!("{fencing}: {summary}{caveat}")
+    let is_fenced = policy.has_fencing && !settings.fencing.is_simulated();
+    let may_run_twice = policy.allows_minority || settings.fencing.is_simulated();
+    let may_lose_data = !is_fenced && (may_run_twice || (holds_data && policy.allows_unfenced_data));
+    let summary = describe_risks(config, forecast, if is_fenced { "Fenced: " } else { "" });
+    match (is_brief && !may_lose_data, is_fenced || caveat.is_empty()) {
+        (true, _) => summary,
+        (false, true) => format!("{summary}{caveat}"),
+        (false, false) => format!("{summary} Nodes are not fenced.{caveat}"),
+    }
 }
 
 /// Returns a sentence, with a leading space, about the values of `unfenced_takeover` that these settings allow.
@@ -74,8 +85,10 @@ pub fn describe_choice(settings: &ClusterConfig) -> &'static str {
 }
 
 /// Describes the configured risks. Risks that a fault causes are only counted, because the first line of the status
-/// describes them.
-fn describe_risks(config: &Config, (state, forecast): (&ClusterState, &Forecast)) -> String {
+/// describes them. The sentence begins with `prefix`.
+fn describe_risks(config: &Config, forecast: Option<(&ClusterState, &Forecast)>, prefix: &str) -> String {
+    let begin = |text: &str| if prefix.is_empty() { text.into() } else { format!("{prefix}{}", text.to_lowercase()) };
+    let Some((state, forecast)) = forecast else { return begin("This node cannot predict a failover now.") };
     let label = |index: usize| config.group_label(&state.model.groups[index].id);
     let at_risk = |is_relevant: fn(&Risk) -> bool| {
         let has_risk =
@@ -90,18 +103,19 @@ fn describe_risks(config: &Config, (state, forecast): (&ClusterState, &Forecast)
     };
 
     if let Some(groups) = at_risk(|risk| !risk.is_due_to_config() && !risk.is_uncertain()) {
-        return format!("{groups} would not survive the loss of a node now.");
+        return format!("{prefix}{groups} would not survive the loss of a node now.");
     }
     if let Some(groups) = at_risk(|risk| !risk.is_due_to_config()) {
-        return format!("{groups} might not survive the loss of a node now.");
+        return format!("{prefix}{groups} might not survive the loss of a node now.");
     }
     match (at_risk(|_| true), forecast.risks().next()) {
         (Some(groups), Some((index, loss, risk))) => {
             let others = if groups == label(index) { String::new() } else { format!(" This concerns {groups}.") };
             let choice = if risk.is_unchosen_wait(&config.cluster) { describe_choice(&config.cluster) } else { "" };
-            loss.to_status_view(state, &state.model.groups[index]).describe_for_group(label(index)) + choice + &others
+            let loss = loss.to_status_view(state, &state.model.groups[index]).describe_for_group(label(index));
+            format!("{prefix}{loss}{choice}{others}")
         }
-        _ if state.assignments.is_empty() => "there is no failover to predict.".into(),
-        _ => "every running group would survive the loss of any one node.".into(),
+        _ if state.assignments.is_empty() => begin("There is no failover to predict."),
+        _ => begin("Every running group would survive the loss of any one node."),
     }
 }

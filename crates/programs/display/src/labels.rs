@@ -1,7 +1,6 @@
 //! The labels and tones of states and events.
 
 use crate::page::Tone;
-use crate::planned::{is_in_maintenance, is_planned_degradation};
 use hearth_api::{
     FailureView, GroupHealth, GroupView, Health, LinkState, LinkView, NodeState, NodeView, ResourceView, RunState,
     Status, TimelineEvent,
@@ -31,6 +30,17 @@ const MILESTONE_EVENTS: [&str; 16] = [
     "resources-changed",
 ];
 
+/// Informational events that end the condition of a warning. Without them, the list would suggest that the condition lasts.
+const RECOVERY_EVENTS: [&str; 7] = [
+    "link-up",
+    "carrier-up",
+    "isolated-ended",
+    "node-unready-ended",
+    "node-clean",
+    "node-renewed",
+    "address-conflict-ended",
+];
+
 /// Warnings that are only intermediate steps of the protocol.
 const PROTOCOL_STEP_EVENTS: [&str; 6] =
     ["node-late", "node-late-ended", "permit", "fence-counts", "lease-proven", "wire-answered"];
@@ -40,7 +50,7 @@ pub fn is_important_event(event: &TimelineEvent) -> bool {
     match event.severity.as_str() {
         "error" => true,
         "warning" => !PROTOCOL_STEP_EVENTS.contains(&event.name.as_str()),
-        _ => MILESTONE_EVENTS.contains(&event.name.as_str()),
+        _ => MILESTONE_EVENTS.iter().chain(&RECOVERY_EVENTS).any(|name| *name == event.name),
     }
 }
 
@@ -60,8 +70,8 @@ pub fn event_sentence(event: &TimelineEvent) -> String {
 /// Returns the headline for the whole cluster.
 pub fn cluster_label(status: &Status) -> (Tone, &'static str) {
     match status.health {
+        _ if status.is_planned_work() => (Tone::Warn, "Planned work"),
         Health::Ok => (Tone::Good, "Healthy"),
-        _ if is_planned_degradation(status) => (Tone::Warn, "Planned work"),
         Health::Degraded => (Tone::Warn, "Degraded"),
         _ => (Tone::Bad, "Failed"),
     }
@@ -74,6 +84,7 @@ pub fn group_label(status: &Status, group: &GroupView) -> StateLabel {
     let (tone, text) = match (group.health, &group.state) {
         (Some(GroupHealth::Disabled), _) => (Tone::Dim, "disabled".to_owned()),
         (Some(GroupHealth::Spare), _) => (Tone::Dim, "not needed".to_owned()),
+        (Some(GroupHealth::Failed), RunState::Started) => (Tone::Bad, format!("keeps failing{on_node}")),
         (_, RunState::Started) if is_partial() => (Tone::Warn, format!("partly running{on_node}")),
         (_, RunState::Started) => (Tone::Good, format!("running{on_node}")),
         (_, state @ (RunState::Starting | RunState::Stopping)) => (Tone::Warn, format!("{state}{on_node}")),
@@ -83,7 +94,7 @@ pub fn group_label(status: &Status, group: &GroupView) -> StateLabel {
     };
 
     match group.health {
-        _ if is_in_maintenance(status, group) => (Tone::Warn, text + ", in maintenance"),
+        _ if status.is_in_maintenance(group) => (Tone::Warn, text + ", in maintenance"),
         Some(GroupHealth::Unmanaged) => (Tone::Warn, text + ", unmanaged"),
         _ => (tone, text),
     }

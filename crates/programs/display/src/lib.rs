@@ -8,7 +8,6 @@
 pub mod clock;
 pub mod labels;
 mod page;
-pub mod planned;
 mod printable;
 mod shell;
 pub mod status;

@@ -67,6 +67,7 @@ fn group_rows(status: &Status) -> Vec<GroupRow<'_>> {
         let state = match (&group.state, group.health) {
             (_, Some(GroupHealth::Unmanaged)) => "unmanaged",
             (_, Some(GroupHealth::Disabled)) => "disabled",
+            (RunState::Started, Some(GroupHealth::Failed)) => "failed",
             (RunState::Started, _) if partly_stopped.contains(&*group.id) => "partial",
             (RunState::Started, _) => "running",
             (RunState::Blocked, _) if unknown.contains(&*group.id) => "unknown",

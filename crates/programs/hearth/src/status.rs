@@ -75,7 +75,7 @@ pub(crate) fn run_owns(socket: &Path, options: &OwnsOptions) -> Result<Exit, Cli
 pub(crate) fn fetch_status(socket: &Path, timeout: std::time::Duration) -> Result<Status, CliError> {
     match query(socket, &Request::Status, timeout)? {
         Reply::Status { mut status } => {
-            directors::add_to_status(&mut status, director_views(run_dir(socket)));
+            status.directors = directors::listed_directors(director_views(run_dir(socket)));
             Ok(*status)
         }
         other => Err(reply_error(&other)),
@@ -92,7 +92,7 @@ fn watch_status(socket: &Path, options: &StatusOptions, style: &OutputStyle) -> 
             continue;
         }
 
-        directors::add_to_status(&mut status, director_views(run_dir(socket)));
+        status.directors = directors::listed_directors(director_views(run_dir(socket)));
         let text = render_status(&status, options, style)?;
 
         // A terminal is redrawn in place. A file or pipe receives one status after another.

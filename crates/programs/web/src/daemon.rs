@@ -202,7 +202,7 @@ impl DaemonSession {
         // If the directors do not respond, the status contains only the daemon's information.
         let director_views =
             tokio::task::spawn_blocking(move || director_views(&run_directory)).await.unwrap_or_default();
-        directors::add_to_status(&mut status, director_views);
+        status.directors = directors::listed_directors(director_views);
         Ok(*status)
     }
 

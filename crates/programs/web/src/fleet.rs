@@ -22,6 +22,8 @@ pub(crate) struct RemoteCluster {
     pub(crate) url: String,
     /// `ok`, `degraded` or `failed`; `unknown` while the cluster does not respond.
     pub(crate) health: Health,
+    /// True if only operators' commands have changed the usual state.
+    pub(crate) is_planned: bool,
     /// A one-sentence summary of the cluster's status.
     pub(crate) summary: String,
 }
@@ -63,6 +65,7 @@ impl RemoteClusters {
             name: name.clone(),
             url: url.clone(),
             health: "unknown".into(),
+            is_planned: false,
             summary: "not queried yet".into(),
         };
         let (sender, members) = watch::channel(clusters.iter().map(unknown).collect());
@@ -98,7 +101,9 @@ impl RemoteClusters {
 /// Polls one cluster forever, and stores each result at `index` in `members`.
 async fn poll_cluster(uri: Uri, index: usize, members: watch::Sender<Vec<RemoteCluster>>) {
     loop {
-        let (health, summary) = match tokio::time::timeout(POLL_INTERVAL, fetch_status(&uri)).await {
+        let response = tokio::time::timeout(POLL_INTERVAL, fetch_status(&uri)).await;
+        let is_planned = matches!(&response, Ok(Ok(status)) if status.is_planned_work());
+        let (health, summary) = match response {
             Ok(Ok(status)) => (status.health, status.summary),
             Ok(Err(error)) => ("unknown".into(), error.to_string()),
             Err(_) => ("unknown".into(), FetchError::Timeout.to_string()),
@@ -106,8 +111,8 @@ async fn poll_cluster(uri: Uri, index: usize, members: watch::Sender<Vec<RemoteC
 
         members.send_if_modified(|members| {
             let member = &mut members[index];
-            let has_changed = member.health != health || member.summary != summary;
-            (member.health, member.summary) = (health, summary);
+            let has_changed = member.health != health || member.summary != summary || member.is_planned != is_planned;
+            (member.health, member.summary, member.is_planned) = (health, summary, is_planned);
             has_changed
         });
         tokio::time::sleep(POLL_INTERVAL).await;

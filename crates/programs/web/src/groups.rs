@@ -39,7 +39,7 @@ fn group_card(status: &Status, group: &GroupView) -> Html {
     }
 
     // Show why the group is down, unless the page's headline already gives that reason.
-    if group.is_down() && !status.summary.contains(group.reason.trim_end_matches('.')) {
+    if group.is_down() && !status.is_explained_in_summary(group) {
         html.raw("<p class=reason>").prose(&group.reason).raw("</p>");
     }
     let notable_loss = group.unsurvivable_loss().or(group.losses.first());

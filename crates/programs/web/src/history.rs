@@ -1,15 +1,14 @@
 //! Renders the history sections: failovers with the duration of each phase, and the timeline.
 
-use crate::failover::Failover;
 use crate::html::{Html, format_time};
-use hearth_api::{Status, TimelineEvent};
+use hearth_api::{MoveView, Status, TimelineEvent};
 use hearth_display::clock::format_duration_ms;
 use hearth_display::labels::{event_sentence, is_important_event};
 
 /// The number of failovers that are visible without expanding the list.
 const FAILOVERS_SHOWN: usize = 2;
-/// The maximum number of failovers on the page.
-const MAX_FAILOVERS: usize = 10;
+/// The parts of a move, in their order. Each is also a class in page.css.
+const PHASES: [&str; 5] = ["detect", "fence", "decide", "stop", "start"];
 /// The limit for the timeline on the page, which shows this many recent events and up to this many important events.
 /// `hearth timeline` shows the others.
 const MAX_EVENTS: usize = 150;
@@ -23,16 +22,16 @@ const EVENT_FILTERS_HTML: &str = "<div class=filters role=group aria-label=\"Fil
     <input type=search id=search placeholder=Search aria-label=\"Search events\"></div>";
 
 /// Returns the section with failovers and moves, newest first.
-pub(super) fn moves_section(status: &Status, failovers: &[Failover]) -> Html {
+pub(super) fn moves_section(status: &Status) -> Html {
     let mut html = Html::default();
     html.raw(
         "<section id=moves aria-labelledby=moves-title><h2 id=moves-title>Failovers and moves</h2><div class=panel>",
     );
-    if failovers.is_empty() {
-        html.raw("<p class=note>None in the recent events of ").text(&status.local).raw(".</p>");
+    if status.moves.is_empty() {
+        html.raw("<p class=note>None so far.</p>");
     }
 
-    let listed = &failovers[..failovers.len().min(MAX_FAILOVERS)];
+    let listed = &status.moves;
     let (shown, collapsed) = listed.split_at(listed.len().min(FAILOVERS_SHOWN));
     html.fragment(&failover_bars(status, shown));
     if !collapsed.is_empty() {
@@ -43,40 +42,42 @@ pub(super) fn moves_section(status: &Status, failovers: &[Failover]) -> Html {
     html
 }
 
-fn failover_bars(status: &Status, failovers: &[Failover]) -> Html {
+fn failover_bars(status: &Status, failovers: &[MoveView]) -> Html {
     let mut html = Html::default();
     html.raw("<ol class=moves>");
     for failover in failovers {
+        let (outage, total_ms) = (&failover.outage, failover.outage.took_ms.unwrap_or(0));
         let group = status.groups.iter().find(|group| group.id == failover.group);
-        html.raw("<li><p><time>").text(format_time(failover.wall_ms, status.wall_ms)).raw("</time> <strong>");
+        html.raw("<li><p><time>").text(format_time(outage.from_ms, status.wall_ms)).raw("</time> <strong>");
         html.text(group.map_or(failover.group.as_str(), |group| group.label()));
-        html.raw(if failover.is_fault { " failed over" } else { " moved" });
-        if let Some(node) = &failover.node {
-            html.raw(" to ").text(node);
-        }
+        html.raw(if outage.failover.is_some() { " failed over" } else { " moved" });
+        html.raw(" to ").text(&failover.to);
         html.raw("</strong> in ")
-            .text(format_duration_ms(failover.total_ms()))
+            .text(format_duration_ms(total_ms))
             .raw("</p><p class=note>")
-            .text(&failover.reason);
+            .prose(&format!("Cause: {}.", outage.cause));
 
         html.raw("</p><svg aria-hidden=true viewBox=\"0 0 1000 1\" preserveAspectRatio=none>");
         // Each phase gets a minimum width, so that a short one stays visible.
-        let scale = 1000 - 8 * failover.phases.len() as u64;
+        let scale = 1000 - 8 * PHASES.len() as u64;
+        let duration =
+            |name| failover.phases.iter().find(|(phase, _)| phase == name).map(|(_, ms)| (name, *ms.min(&total_ms)));
+        let phases = PHASES.into_iter().filter_map(duration);
         let mut left = 0;
-        for (name, duration_ms) in &failover.phases {
-            let width = (8 + duration_ms * scale / failover.total_ms().max(1)) as i32;
+        for (name, duration_ms) in phases.clone() {
+            let width = (8 + duration_ms * scale / total_ms.max(1)) as i32;
             html.raw("<rect class=").raw(name).raw(" x=").number(left).raw(" width=").number(width).raw(" height=1 />");
             left += width;
         }
 
         html.raw("</svg><p class=phases>");
-        for (name, duration_ms) in &failover.phases {
+        for (name, duration_ms) in phases.clone() {
             html.raw("<span class=")
                 .raw(name)
                 .raw(">")
                 .raw(name)
                 .raw(" ")
-                .text(format_duration_ms(*duration_ms))
+                .text(format_duration_ms(duration_ms))
                 .raw("</span> ");
         }
         html.raw("</p></li>");

@@ -15,7 +15,6 @@ mod clients;
 mod daemon;
 mod diagram;
 mod exposition;
-mod failover;
 mod fleet;
 mod groups;
 mod history;

@@ -1,9 +1,9 @@
 //! `/metrics`: the status as Prometheus metrics.
 
 use crate::exposition::MetricsWriter;
-use hearth_api::{Counters, Health, LinkState, OUTAGE_BUCKETS_MS, RealServerState, RunState, Status};
-use hearth_display::planned::{is_planned_degradation, is_planned_downtime};
+use hearth_api::{Counters, GroupHealth, Health, LinkState, OUTAGE_BUCKETS_MS, RealServerState, RunState, Status};
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// Returns all metrics in the Prometheus text format. `status` is `None` if the daemon does not respond. `is_stopped`
 /// is true if an operator stopped the daemon.
@@ -30,7 +30,7 @@ pub(crate) fn metrics(status: Option<&Status>, is_stopped: bool) -> String {
         "hearth_degradation_planned",
         "Whether operator commands are the only reason why the cluster is not healthy.",
     );
-    page.write_flag(&[], is_planned_degradation(status));
+    page.write_flag(&[], !status.is_free_of_faults() && status.is_planned_work());
 
     page.gauge("hearth_quorum", "Whether the cluster has quorum.");
     page.write_flag(&[], status.quorum);
@@ -104,7 +104,10 @@ fn write_links(page: &mut MetricsWriter, status: &Status) {
 fn write_groups(page: &mut MetricsWriter, status: &Status) {
     page.gauge("hearth_group_running", "Whether a group is running on any node.");
     for group in &status.groups {
-        page.write_flag(&[("group", &group.id)], group.state == RunState::Started);
+        page.write_flag(
+            &[("group", &group.id)],
+            group.state == RunState::Started && group.health != Some(GroupHealth::Failed),
+        );
     }
 
     page.gauge("hearth_group_wanted", "Whether a group should run: 0 if it is disabled or a spare instance.");
@@ -113,8 +116,10 @@ fn write_groups(page: &mut MetricsWriter, status: &Status) {
     }
 
     page.gauge("hearth_group_downtime_planned", "Whether a group is not running because of an operator command.");
+    let planned =
+        BTreeSet::from_iter(status.findings.iter().filter(|it| it.is_planned).filter_map(|it| it.group.as_ref()));
     for group in &status.groups {
-        page.write_flag(&[("group", &group.id)], is_planned_downtime(status, group));
+        page.write_flag(&[("group", &group.id)], !group.is_wanted() || planned.contains(&group.id));
     }
 
     page.gauge("hearth_group_protected", "Whether a running group would survive the loss of any one node.");
@@ -222,7 +227,7 @@ fn write_counters(page: &mut MetricsWriter, status: &Status, counters: &Counters
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hearth_api::{GroupView, Reply};
+    use hearth_api::{GroupHealth, GroupView, Reply};
 
     fn status() -> Status {
         let text = include_str!("../../../../tests/cargo/cli/replies/healthy.json");

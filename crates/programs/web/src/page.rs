@@ -1,7 +1,6 @@
 //! Lays out the page: the headline first, then the groups and nodes next to the failovers and the timeline.
 
 use crate::daemon::DaemonError;
-use crate::failover::find_failovers;
 use crate::fleet::RemoteCluster;
 use crate::groups::groups_section;
 use crate::history::{moves_section, timeline_section};
@@ -54,7 +53,7 @@ pub(crate) fn main_content(view: &PageData) -> Html {
                 .fragment(&groups_section(status))
                 .fragment(&nodes_section(status));
             html.raw("</div><div class=past>");
-            html.fragment(&moves_section(status, &find_failovers(&view.events, &status.groups, &status.availability)));
+            html.fragment(&moves_section(status));
             html.fragment(&timeline_section(status, &view.events)).raw("</div></div>");
         }
         Err(error) => {
@@ -92,6 +91,7 @@ fn fleet_section(clusters: &[RemoteCluster]) -> Html {
     html.raw("<section id=fleet aria-labelledby=fleet-title><h2 id=fleet-title>Other clusters</h2><ul class=cards>");
     for cluster in clusters {
         let (class, state) = match &cluster.health {
+            _ if cluster.is_planned => ("warn", "planned work"),
             Health::Ok => ("good", "healthy"),
             Health::Degraded => ("warn", "degraded"),
             other => ("bad", other.as_str()),

@@ -21,6 +21,7 @@ mod needless_reset;
 mod obligations;
 mod one_owner;
 mod order;
+mod outage_record;
 mod overlap;
 mod overlap_meter;
 mod premature;
@@ -239,6 +240,7 @@ impl Checkers {
             Box::<commands::CommandChecker>::default(),
             Box::<premature::PrematureActionChecker>::default(),
             Box::<adoption::AdoptionChecker>::default(),
+            Box::<outage_record::OutageRecordChecker>::default(),
         ];
         Checkers::new(checkers)
     }

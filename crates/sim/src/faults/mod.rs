@@ -6,6 +6,7 @@ pub(crate) mod features;
 pub(crate) mod flapping;
 pub(crate) mod node_list;
 pub(crate) mod odd_scripts;
+pub(crate) mod outages;
 pub(crate) mod rare;
 pub(crate) mod restores;
 pub(crate) mod sparse;

@@ -23,7 +23,7 @@ use std::hash::Hasher;
 use std::time::Duration;
 
 /// The wall time at which every simulation begins, in milliseconds since 1970.
-const WALL_CLOCK_ORIGIN_MS: i64 = 1_700_000_000_000;
+pub(crate) const WALL_CLOCK_ORIGIN_MS: i64 = 1_700_000_000_000;
 
 /// The hashes of a run. Two builds with equal output hashes make the same decisions, however they represent their
 /// state.
@@ -273,6 +273,11 @@ impl Simulator {
         }
         self.report_address_interfaces(node);
         self.report_wall_clock(node);
+        if self.site.layout.records_outages {
+            let is_lost = self.site.mutant == Some(Mutant::ForgetsOutages);
+            let stored = Some(self.site.hosts[node].outage_history.clone()).filter(|_| !is_lost);
+            self.feed_input(node, Input::OutageHistory(stored.unwrap_or_default()));
+        }
         self.configure_third_machine_probes(node);
         if self.site.layout.self_fence.is_some() {
             self.feed_input(node, Input::SelfFenceStatus(Ok(())));

@@ -36,9 +36,9 @@ mod samples;
 #[path = "../../../../tests/cargo/table.rs"]
 mod table;
 
-#[doc(hidden)]
-pub use admin::control::migration::UNFINISHED_MIGRATION_FILE;
 pub use admin::deploy::receive_frames;
+#[doc(hidden)]
+pub use admin::host_facts::UNFINISHED_MIGRATION_FILE;
 pub use admin::reload::{try_checks, try_new_checks};
 pub use admin::transaction::{UNRECORDED_COMMENT, poll_until_ok};
 pub use admin::versions::discovery::find_referenced_files as referenced_files;

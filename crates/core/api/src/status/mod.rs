@@ -3,7 +3,7 @@
 mod attribute;
 mod counters;
 mod group;
-mod internal;
+mod outage;
 mod states;
 
 use alloc::string::String;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub use attribute::*;
 pub use counters::*;
 pub use group::{GroupHealth, LossView};
-pub use internal::{Incident, IncidentKind, InternalStatus};
+pub use outage::*;
 pub use states::{Health, LinkState, NodeState, RunState};
 
 /// All the data that a status command shows. `summary` is the most important field.
@@ -78,7 +78,7 @@ pub struct Status {
     /// Notices for the operator, such as a detected split, a cloned node, rejected packets or differing files.
     pub notes: Vec<String>,
     /// The node and cluster attributes that agents have set.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub attributes: Vec<AttributeView>,
     /// The virtual IPs that cannot be added yet because another host answers for them.
     pub waiting: Vec<WaitingAddressView>,
@@ -102,9 +102,15 @@ pub struct Status {
     /// this in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directors: Vec<crate::BalanceView>,
-    /// Facts that the controller passes to the runtime. Clients never receive them.
+    /// What is wrong, and the states that commands have caused, in the order of their importance.
+    #[serde(default)]
+    pub findings: Vec<crate::FindingView>,
+    /// The latest failovers and moves, newest first.
+    #[serde(default)]
+    pub moves: Vec<MoveView>,
+    /// The latest failover, until the driver has filled in its local time.
     #[serde(skip)]
-    pub internal: InternalStatus,
+    pub undated_failover: Option<LatestFailover>,
 }
 
 /// A node, a group or the whole cluster in maintenance, which suspends monitors and recovery.
@@ -117,47 +123,6 @@ pub struct MaintenanceView {
     pub by: String,
     /// The start of the maintenance, in milliseconds since 1970.
     pub since_ms: u64,
-}
-
-/// Availability of one group.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct AvailabilityView {
-    /// The id of the group.
-    pub group: String,
-    /// The time at which this node began to observe the group, in milliseconds since 1970. If the day, month or year
-    /// began earlier, its availability covers only the time since then.
-    pub since_ms: u64,
-    /// The fraction of the last day in which the group was running, from 0 to 1.
-    pub day: f64,
-    /// The fraction of the last 30 days in which the group was running.
-    pub month: f64,
-    /// The fraction of the last 365 days in which the group was running.
-    pub year: f64,
-    /// The latest outages, including planned moves, newest first.
-    pub outages: Vec<OutageView>,
-}
-
-/// A period in which a group was not running.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct OutageView {
-    /// The start of the outage, in milliseconds since 1970.
-    pub from_ms: u64,
-    /// The duration in milliseconds; `None` if the outage has not ended.
-    pub took_ms: Option<u64>,
-    /// The cause of the outage.
-    pub cause: String,
-    /// The move that ended the outage, if a fault forced the group to another node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failover: Option<FailoverView>,
-}
-
-/// The nodes between which a group failed over.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FailoverView {
-    /// The node that had the fault.
-    pub from: String,
-    /// The node that took over.
-    pub to: String,
 }
 
 /// Fence devices, as this node sees them.
@@ -414,12 +379,10 @@ pub struct WaitingAddressView {
 }
 
 impl Status {
-    /// Lowers the health to `degraded` because of a fault, unless it is worse already.
-    pub fn degrade(&mut self) {
-        self.is_only_unprotected = false;
-        if self.health == Health::Ok {
-            self.health = Health::Degraded;
-        }
+    /// Returns true if the group, its node or the whole cluster is in maintenance.
+    pub fn is_in_maintenance(&self, group: &GroupView) -> bool {
+        let covers = |scope: &String| *scope == "all" || *scope == group.id || group.node.as_ref() == Some(scope);
+        self.maintenance.iter().any(|maintenance| covers(&maintenance.scope))
     }
 
     /// Returns true if nothing is wrong at the moment, even if the configuration leaves a group without automatic failover.

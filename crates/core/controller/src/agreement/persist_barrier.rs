@@ -155,6 +155,8 @@ pub fn bypasses_barrier(output: &Output) -> bool {
             | Output::ProbeThirdMachines { .. }
             | Output::Plan { .. }
             | Output::ReplyLater { .. }
+            | Output::Review(_)
+            | Output::SaveOutages(_)
             | Output::Slot { .. }
             | Output::Tiebreaker { .. }
     )

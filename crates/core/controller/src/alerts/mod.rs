@@ -4,7 +4,7 @@
 //! next DC sends the alerts that its predecessor may have lost, because a duplicate is better than a missing alert. A
 //! node alerts by itself about facts that only it knows.
 
-pub(crate) mod incidents;
+pub(crate) mod conditions;
 pub(crate) mod triggers;
 
 use crate::alerts::triggers::alert_undecided_losses;
@@ -185,7 +185,9 @@ pub(crate) fn send_test_alert(cx: &mut Context<'_>, token: u64, by: &str) {
         return cx.fx.reply(token, refused(reason, Some(help), false), false);
     }
 
-    let text = format!("This is a test alert, sent by {by}: nothing has happened.");
+    let text = format!(
+        "This is a test alert, sent by {by}: nothing has happened. Real alerts may quote any text, such as ‘café’."
+    );
     let alert = new_alert(cluster, now, AlertKind::Test, &cluster.local().clone(), text);
     let pending = send_alert(cx, alert);
     cx.fx.alerts.tests.push(AlertTest { token, since: now, pending, succeeded: Vec::new(), failed: Vec::new() });

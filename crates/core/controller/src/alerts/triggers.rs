@@ -5,11 +5,12 @@ use crate::alerts::{alert_decided_entry, alert_locally, has_alert_scripts};
 use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::effects::alert::AlertKind;
-use crate::effects::alert_queue::{Alerts, PendingTakeover};
-use hearth_api::{Incident, IncidentKind};
-use hearth_cib::{ClusterState, Entry, MemberState, Report, ReportKind, ResourceState};
+use crate::effects::alert_queue::Alerts;
+use crate::outages::Recovery;
+use crate::outages::incident::IncidentKind;
+use hearth_cib::{ClusterState, Entry, MemberState, Report, ReportKind};
 use hearth_executor::ResourceEventKind;
-use hearth_types::{AutoFailback, GroupId, NodeName, OpAction, ResourceId, Timestamp};
+use hearth_types::{AutoFailback, NodeName, OpAction, ResourceId, Timestamp};
 
 fn failure_alert(cluster: &Cluster, resource: &ResourceId, action: OpAction, code: Option<i32>) -> AlertKind {
     let spec = cluster.cluster_state().and_then(|state| state.spec(resource));
@@ -54,14 +55,14 @@ pub(crate) fn alert_applied_entry(alerts: &mut Alerts, cluster: &Cluster, now: T
                 );
             }
         }
-        Entry::Assign { group, node, reason } | Entry::Migrate { group, node, reason } => {
-            record_assignment(alerts, cluster, group, node, reason)
+        Entry::Assign { group, node, .. } | Entry::Migrate { group, node, .. } => {
+            let id = cluster.cluster_state().and_then(|state| Some(state.assignments.get(group)?.id));
+            alerts.history.last_owners.insert(group.clone(), (node.clone(), id.unwrap_or_default()));
         }
         // A group's id changes with its first resource, and a former id may return.
         Entry::Configure { .. } => {
             let Some(state) = cluster.cluster_state() else { return };
             alerts.history.last_owners.retain(|group, _| state.model.group(group).is_some());
-            alerts.history.takeovers.retain(|group, _| state.model.group(group).is_some());
             alerts.history.record_owners(state);
         }
         // A later start of a disabled group is not a takeover, on whichever node it happens.
@@ -86,39 +87,34 @@ fn alert_node_lost(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, node:
     }
 }
 
-/// Records a new assignment of a group. The move counts as a takeover unless an operator requested it, it is a
-/// failback, or the previous owner released the group in an orderly way.
-fn record_assignment(alerts: &mut Alerts, cluster: &Cluster, group: &GroupId, to: &NodeName, reason: &str) {
-    let Some(state) = cluster.cluster_state() else { return };
-    let id = state.assignments.get(group).map(|assignment| assignment.id).unwrap_or_default();
-    let previous = alerts.history.last_owners.get(group).map(|(node, _)| node.clone());
-    let preferred = state.model.group(group).and_then(|spec| spec.preferred_nodes.first());
-    let is_failback = state.model.auto_failback == AutoFailback::On && preferred == Some(to);
-
-    let incident = alerts.history.incidents.ongoing(group);
-    let is_failover = incident.is_some_and(Incident::is_failover);
-    let is_planned = incident.is_some_and(|incident| incident.kind >= IncidentKind::Planned);
-    let is_takeover = is_failover || !(is_failback || is_planned);
-
-    // A group that was already being taken over keeps its original source node.
-    let from = match alerts.history.takeovers.remove(group) {
-        Some(takeover) => Some(takeover.from),
-        None => previous.filter(|_| is_takeover),
-    };
-    if let Some(from) = from.filter(|from| from != to) {
-        let takeover = PendingTakeover { from, to: to.clone(), reason: reason.to_owned(), is_failover };
-        alerts.history.takeovers.insert(group.clone(), takeover);
+/// Counts a failover, and alerts about a takeover. A move is none if an operator has requested it, or it is a failback.
+pub(crate) fn alert_recovery(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, (group, to, incident): Recovery) {
+    let was_disabled = incident.downtime.as_ref().is_some_and(|downtime| downtime.was_disabled);
+    let Some((state, from)) = cluster.cluster_state().zip(incident.node.as_ref()) else { return };
+    let preferred = state.model.group(&group).and_then(|spec| spec.preferred_nodes.first());
+    let is_failback = state.model.auto_failback == AutoFailback::On && preferred == Some(&to);
+    if *from == to
+        || was_disabled
+        || (!incident.is_failover() && (is_failback || incident.kind >= IncidentKind::Planned))
+    {
+        return;
     }
-    alerts.history.last_owners.insert(group.clone(), (to.clone(), id));
+    if incident.is_failover() {
+        alerts.totals.count_failover(&group);
+    }
+    let text = format!(
+        "{} is running on {to}, taken over from {from}: {}.",
+        cluster.config().group_label(&group),
+        incident.describe_cause()
+    );
+    alert_decided_entry(alerts, cluster, now, AlertKind::Takeover { group }, &to, text);
 }
 
 fn alert_resource_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, report: &Report) {
     let (resource, node) = (&report.resource, &report.node);
     let (action, code, message) = match &report.kind {
-        ReportKind::Started => {
-            return alert_if_takeover_complete(alerts, cluster, now, resource);
-        }
-        ReportKind::Stopped
+        ReportKind::Started
+        | ReportKind::Stopped
         | ReportKind::NotRunning
         | ReportKind::Running
         | ReportKind::Sent
@@ -149,31 +145,6 @@ fn alert_resource_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp,
     let outcome = if matches!(report.kind, ReportKind::StopForced { .. }) { "had to be forced" } else { "failed" };
     let text = format!("{resource} on {node}: {action} {outcome}: {}.", message.trim_end_matches('.'));
     alert_decided_entry(alerts, cluster, now, kind, node, text);
-}
-
-/// Alerts about the takeover of the group that contains `resource`, once all enabled members are running.
-fn alert_if_takeover_complete(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, resource: &ResourceId) {
-    let Some(state) = cluster.cluster_state() else { return };
-    let Some((group, _)) = state.model.resource(resource) else { return };
-    let Some(takeover) = alerts.history.takeovers.get(&group.id) else { return };
-    let is_running =
-        |id: &ResourceId| state.states.get(&(id.clone(), takeover.to.clone())) == Some(&ResourceState::Started);
-    // The start may have finished after the group was withdrawn again.
-    let is_assigned = state.assignments.get(&group.id).is_some_and(|assignment| assignment.node == takeover.to);
-    if !is_assigned || !state.overrides.enabled_members(group).iter().all(|member| is_running(&member.id)) {
-        return;
-    }
-
-    let group = group.id.clone();
-    let Some(PendingTakeover { from, to, reason, is_failover }) = alerts.history.takeovers.remove(&group) else {
-        return;
-    };
-    if is_failover {
-        alerts.totals.count_failover(&group);
-    }
-    let text =
-        format!("{} is running on {to}, taken over from {from}: {reason}.", cluster.config().group_label(&group));
-    alert_decided_entry(alerts, cluster, now, AlertKind::Takeover { group }, &to, text);
 }
 
 /// Alerts about a failed local operation while there is no quorum. No DC would learn of the failure then.

@@ -1,13 +1,13 @@
 //! Emits the events and alerts that describe applied log entries to the operator.
 
 use crate::Severity;
-use crate::alerts::incidents::record_interruptions;
 use crate::alerts::triggers::alert_applied_entry;
 use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::dc::Dc;
 use crate::effects::Effects;
-use hearth_api::{EventAssignment, Incident};
+use crate::outages::incident::Incident;
+use hearth_api::EventAssignment;
 use hearth_cib::{
     AttributeChange, Entry, FenceConfirmation, MaintenanceRequest, MaintenanceSubject, Override, Rejection, ReportKind,
     RequestLabel,
@@ -32,8 +32,7 @@ impl Dc {
             return;
         }
 
-        let history = &mut cx.fx.alerts.history;
-        record_interruptions(&mut history.incidents, cx.cluster, &history.last_owners, entry, cx.now);
+        cx.fx.outages.record_entry(cx.cluster, &cx.fx.alerts.history.last_owners, entry, cx.now);
         report_entry(cx, entry, false);
         self.count_flaps(cx, entry);
     }
@@ -328,7 +327,7 @@ fn report_assignment(
         _ => format!("{label} will run on {node}: {reason}."),
     };
     fx.events.note(now, Severity::Info, "group-assigned", group, text);
-    let after_fault = fx.alerts.history.incidents.ongoing(group).is_some_and(Incident::is_failover);
+    let after_fault = fx.outages.logged_incident(group).is_some_and(Incident::is_failover);
     fx.events.attach_assignment(EventAssignment { node: node.to_string(), reason, after_fault });
 }
 

@@ -1,7 +1,7 @@
 //! The state of undelivered alerts: the rate limit of each series, the alerts that another node should send, and the
 //! history that determines the next alert.
 
-use super::incidents::Incidents;
+use crate::alerts::conditions::ConditionTracker;
 use crate::effects::alert::Alert;
 use crate::effects::totals::FailureTotals;
 use hearth_cib::{ClusterState, MemberState};
@@ -98,6 +98,7 @@ pub(crate) struct Alerts {
     pub deliveries: BTreeMap<AlertId, AlertDelivery>,
     pub tests: Vec<AlertTest>,
     pub history: AlertHistory,
+    pub conditions: ConditionTracker,
     /// The counters of failovers, failures and fence attempts. They are updated even if no alert script is configured.
     pub totals: FailureTotals,
 }
@@ -148,16 +149,6 @@ impl Alerts {
     }
 }
 
-/// A group that is moving away from a failed node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct PendingTakeover {
-    pub from: NodeName,
-    pub to: NodeName,
-    pub reason: String,
-    /// True if a fault of `from` caused the move, rather than a change of the configuration.
-    pub is_failover: bool,
-}
-
 /// The past events that determine which alerts are due.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct AlertHistory {
@@ -169,8 +160,6 @@ pub(crate) struct AlertHistory {
     pub silent_peers: BTreeMap<NodeName, Timestamp>,
     /// The last assignment of each group.
     pub last_owners: BTreeMap<GroupId, (NodeName, AssignmentId)>,
-    pub takeovers: BTreeMap<GroupId, PendingTakeover>,
-    pub incidents: Incidents,
     /// The local failures about which this node has already alerted by itself.
     pub alerted_failures: BTreeSet<(ResourceId, OpAction)>,
 }
@@ -185,7 +174,6 @@ impl AlertHistory {
         for (group, assignment) in &state.assignments {
             self.last_owners.insert(group.clone(), (assignment.node.clone(), assignment.id));
         }
-        self.incidents.recheck_all();
     }
 
     /// Initializes the history at startup. The previous incarnation has already alerted about the nodes that are lost

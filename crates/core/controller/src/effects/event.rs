@@ -64,13 +64,6 @@ impl Event {
         self.name == STOPPING_EVENT && self.subject == node.as_str()
     }
 
-    /// Returns `Some(true)` if this event reports that `node` is listening after a pause, `Some(false)` if it reports
-    /// that `node` has resumed, and `None` otherwise.
-    pub fn pause_transition(&self, node: &NodeName) -> Option<bool> {
-        let begins = [(PAUSED_EVENT, true), (RESUMED_EVENT, false)].into_iter().find(|(name, _)| self.name == *name);
-        begins.filter(|_| self.subject == node.as_str()).map(|(_, begins)| begins)
-    }
-
     /// Returns true if this event reports the health of the state disk. Such an event must not wait for a write.
     pub(crate) fn is_about_disk(&self) -> bool {
         [DISK_FAILED, DISK_SLOW, DISK_RECOVERED].contains(&self.name.as_str())

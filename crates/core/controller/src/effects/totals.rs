@@ -28,8 +28,8 @@ impl FailureTotals {
         *(if has_succeeded { succeeded } else { failed }) += 1;
     }
 
-    /// Returns the totals for the status. The runtime adds the outages, which need the wall clock.
-    pub(crate) fn to_counters(&self) -> Counters {
+    /// Returns the totals for the status.
+    pub(crate) fn to_counters(&self, outages: Vec<hearth_api::OutageHistogram>) -> Counters {
         let failovers = self.failovers.iter().map(|(group, &count)| FailoverCount { group: group.to_string(), count });
         let failures = self.failures.iter().flat_map(|(resource, actions)| {
             actions.iter().map(move |(action, &count)| FailureCount {
@@ -43,11 +43,6 @@ impl FailureTotals {
             succeeded,
             failed,
         });
-        Counters {
-            failovers: failovers.collect(),
-            failures: failures.collect(),
-            fences: fences.collect(),
-            outages: Vec::new(),
-        }
+        Counters { failovers: failovers.collect(), failures: failures.collect(), fences: fences.collect(), outages }
     }
 }

@@ -127,7 +127,8 @@ impl Node {
             (NodeFact::CannotLockDisk, flag(self.lease.disk_lock().has_error())),
             (NodeFact::LocalSettings, local_settings(cluster, state)),
         ];
-        for (fact, value) in facts {
+        let host = self.host.published().map(|(fact, value)| (fact, value.map(str::to_owned)));
+        for (fact, value) in facts.into_iter().chain(host) {
             self.resources.attributes_mut().set_local_attribute(cluster, now, &fact.name(), value);
         }
     }
@@ -259,9 +260,9 @@ impl Node {
                     && let Some(state) = self.cluster.cluster_state()
                 {
                     let group = state.model.resource(&request.resource.id).map(|(group, _)| &group.id);
-                    let incident = group.and_then(|group| self.fx.alerts.history.incidents.ongoing(group));
+                    let incident = group.and_then(|group| self.fx.outages.logged_incident(group));
                     request.options.follows_fault |=
-                        incident.is_some_and(|it| it.kind == hearth_api::IncidentKind::Fault);
+                        incident.is_some_and(|it| it.kind == crate::outages::incident::IncidentKind::Fault);
                 }
                 if request.action == OpAction::Start && request.resource.address().is_some() {
                     // Open the gate together with the address, and not up to an eighth of a lease later.

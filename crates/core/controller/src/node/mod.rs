@@ -15,6 +15,7 @@ macro_rules! context {
 mod commands;
 mod deadlines;
 mod execution;
+pub(crate) mod observation;
 mod receiving;
 mod replication;
 
@@ -24,7 +25,7 @@ use crate::admin::review::ReloadPrecedence;
 use crate::admin::versions::{VersionInstaller, report_install_failure};
 use crate::agreement::Agreement;
 use crate::agreement::message::PeerMessage;
-use crate::alerts::{alert_locally, alert_program_failure, handle_alert_result, report_hook_failure, send_alerts};
+use crate::alerts::{alert_program_failure, handle_alert_result, report_hook_failure, send_alerts};
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
@@ -36,7 +37,7 @@ use crate::report::view::ReportContext;
 use crate::requests::Requests;
 use crate::resources::Resources;
 use crate::verifier::ChangeVerifier;
-use crate::{AlertKind, Input, Output, TimerKind};
+use crate::{Input, Output, TimerKind};
 use hearth_executor::{ExecutorInput, Permissions};
 use hearth_types::{OpAction, Timestamp};
 use hearth_wire::Message;
@@ -64,6 +65,9 @@ pub(crate) struct Node {
     pub verifier: Option<ChangeVerifier>,
     pub merger: MergeState,
     pub fx: Effects,
+    /// The driver's latest report about the host.
+    pub host: crate::HostFacts,
+    pub review: observation::ReviewTimer,
     /// The next deadline, as computed after the last input.
     pub next_deadline: (Timestamp, TimerKind),
     /// The idle state, in which a keepalive tick skips the full evaluation.
@@ -85,6 +89,7 @@ impl Node {
             dc: &self.dc,
             node_changes: &self.node_changes,
             fx: &self.fx,
+            host: &self.host,
         }
     }
 
@@ -232,9 +237,11 @@ impl Node {
             }
             Input::CheckResult { name, result } => self.handle_check_result(now, &name, result),
             Input::HookFailed { program, text } => report_hook_failure(context!(self, now), &program, text),
-            Input::Condition { condition, holds, text } => {
-                let kind = AlertKind::Condition { condition, holds };
-                alert_locally(&mut fx.alerts, cluster, now, kind, cluster.local(), text);
+            Input::Reviewed(report) => self.handle_review(now, report),
+            Input::OutageHistory(history) => fx.outages.load(history, cluster, now),
+            Input::Host(facts) => {
+                (self.host, self.review.is_outdated) = (facts, true);
+                self.requests.update_watchers();
             }
             Input::Readiness(failures) => self.resources.set_failed_tests(Some(failures)),
             Input::ReadinessUnknown => self.resources.set_failed_tests(None),
@@ -408,6 +415,7 @@ impl Node {
             self.send_reports(now);
 
             self.resources.publish_address_reports(context!(self, now));
+            self.publish_outages(now);
             self.publish_local_faults(now);
             self.resources.attributes_mut().submit_pending_changes(&mut self.cluster, &mut self.agreement, now);
             self.propose_due_entries(now);
@@ -469,11 +477,13 @@ impl Node {
             &mut self.fx,
             self.fencing.to_boot_note(&self.cluster),
         );
+        self.track_outages(now);
         if !is_idle || !self.idle.is_idle() {
             self.fencing.issue_fence_commands(context!(self, now), &self.resources, &mut self.lease);
             send_alerts(context!(self, now), self.epoch.wait_reason());
         }
 
+        self.emit_review(now);
         for event in self.fx.events.take_unemitted() {
             self.fx.out.push(Output::Event(event));
         }

@@ -90,13 +90,16 @@ impl Node {
             send_decided_to_learners(&mut self.cluster, first_applied);
         }
 
-        if let Some(state) = self.cluster.cluster_state().filter(|_| changed) {
-            if has_new_epoch {
-                self.fx.alerts.history.record_owners(state);
-            }
-            self.fx.alerts.history.incidents.end_incidents(state);
+        if let Some(state) = self.cluster.cluster_state().filter(|_| has_new_epoch) {
+            self.fx.alerts.history.record_owners(state);
+            self.fx.outages.recheck_all(state);
         }
         if changed {
+            self.track_outages(now);
+            self.review.is_outdated = true;
+            if self.fx.outages.is_unsaved() {
+                self.requests.update_watchers();
+            }
             self.fx.state_changed = true;
             self.cluster.update_generations();
             if !self.cluster.replica().has_undecided_entries() {

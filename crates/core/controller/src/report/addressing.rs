@@ -1,15 +1,14 @@
 //! Reports on providers, probe ports and anycast addresses in the status. Their states are node attributes.
 
 use crate::cluster::Cluster;
-use crate::report::summary::{Headline, join_names};
+use crate::report::findings::Findings;
+use crate::report::view::ReportContext;
 use crate::resources::addressing::AnycastStatus;
-use hearth_api::{AttributeScope, GroupHealth, GroupView, Health, RunState, Status};
+use hearth_api::FindingSeverity::{self, Degraded, Failed, Info};
+use hearth_api::{AttributeView, FindingKind, GroupHealth, GroupView, RunState, Status, node_facts};
 use hearth_cib::ClusterState;
-use hearth_config::ProviderConfig;
 use hearth_scheduler::ProviderStatus;
-use hearth_types::NodeFact;
-use hearth_types::NodeName;
-use std::net::IpAddr;
+use hearth_types::{GroupId, NodeFact, NodeName, ResourceSpec};
 
 /// Returns the digest of this node's local settings, which it publishes as a node attribute. Returns `None` for a witness.
 pub(crate) fn local_settings(cluster: &Cluster, state: &ClusterState) -> Option<String> {
@@ -19,171 +18,125 @@ pub(crate) fn local_settings(cluster: &Cluster, state: &ClusterState) -> Option<
         .map(|digest| format!("{digest:016x}"))
 }
 
-/// A sentence about an address for the status headline, and the best health that the cluster can have given that
-/// finding.
-pub(super) struct AddressFinding {
-    health: Health,
-    text: String,
-}
-
-fn node_attribute<'a>(status: &'a Status, node: &str, name: &str) -> Option<&'a str> {
-    let is_of_node = |scope: &AttributeScope| matches!(scope, AttributeScope::Run { node: holder } if holder == node);
-    status
-        .attributes
-        .iter()
-        .find(|attribute| attribute.name == name && is_of_node(&attribute.of))
-        .map(|attribute| attribute.value.as_str())
-}
-
-fn online_nodes(status: &Status) -> impl Iterator<Item = &str> {
-    status.nodes.iter().filter(|node| node.online).map(|node| node.name.as_str())
-}
-
-/// Returns the findings, and marks each running group that clients cannot reach as starting or blocked, which counts as an outage.
-pub(super) fn review_addresses(cluster: &Cluster, status: &mut Status) -> Vec<AddressFinding> {
+/// Returns why clients cannot reach a group that is running on `node`, and how serious that is. `fact` looks up that node's facts.
+pub(crate) fn unreachable_finding<'a>(
+    cluster: &Cluster,
+    members: &[ResourceSpec],
+    (group, node): (&GroupId, &str),
+    fact: impl Fn(NodeFact<'_>) -> Option<&'a str>,
+) -> Option<(FindingSeverity, FindingKind)> {
     let addressing = &cluster.config().addressing;
-    let mut findings = Vec::new();
-    // The index of each unreachable group, with the reason.
-    let mut unreachable = Vec::new();
-    let running = |is_wanted: &dyn Fn(&GroupView) -> bool| {
-        let index = status.groups.iter().position(|group| group.state == RunState::Started && is_wanted(group))?;
-        Some((index, status.groups[index].node.as_deref()?))
-    };
+    let mut ports = addressing.probes.iter().filter(|(_, id)| *id == group);
+    let closed = ports.find_map(|(&port, _)| {
+        let error = fact(NodeFact::ProbePort(port))?.to_owned();
+        Some((Failed, FindingKind::ProbePortClosed { port, node: node.to_string(), error }))
+    });
+    let mut providers = members.iter().filter_map(|member| addressing.providers.get(&member.id));
+    closed.or_else(|| {
+        providers.find_map(|provider| {
+            let ip = provider.address.ip;
+            let (reported, error) = fact(NodeFact::Provider(ip))
+                .and_then(ProviderStatus::decode)
+                .unwrap_or((ProviderStatus::Waiting, None));
+            let (node, is_overdue) = (node.to_string(), reported == ProviderStatus::Overdue);
+            let error = error
+                .filter(|error| !error.is_empty() && (is_overdue || reported == ProviderStatus::Waiting))
+                .map(str::to_owned);
+            match reported {
+                ProviderStatus::Here | ProviderStatus::Unknown => None,
+                ProviderStatus::Yielded => Some((Failed, FindingKind::AddressYielded { ip, node })),
+                _ => Some((
+                    if is_overdue || error.is_some() { Failed } else { Degraded },
+                    FindingKind::AwaitsProvider { ip, node, error, is_overdue },
+                )),
+            }
+        })
+    })
+}
 
-    for (id, provider) in &addressing.providers {
-        if let Some((index, owner)) = running(&|group| group.resources.iter().any(|member| member == id.as_str())) {
-            let value = node_attribute(status, owner, &NodeFact::Provider(provider.address.ip).name().into_owned());
-            unreachable.extend(provider_routing_finding(provider, owner, value).map(|finding| (index, finding)));
-        }
-        findings.extend(provider_errors(status, provider.address.ip));
-    }
-
-    for (port, id) in &addressing.probes {
-        let Some((index, owner)) = running(&|group| group.id == id.as_str()) else { continue };
-        if let Some(error) = node_attribute(status, owner, &NodeFact::ProbePort(*port).name().into_owned()) {
-            let text =
-                format!("The load balancer will not select {owner}: its probe port {port} cannot be opened: {error}.");
-            unreachable.push((index, AddressFinding { health: Health::Failed, text }));
-        }
-    }
-
-    findings.extend(addressing.anycast_addresses().map(|ip| anycast_finding(status, ip)));
-    findings.extend(settings_mismatch_finding(cluster, status));
-
-    for (index, finding) in unreachable {
-        let group = &mut status.groups[index];
-        group.reason = finding.text.trim_end_matches('.').to_owned();
-        if finding.health == Health::Failed {
-            (group.state, group.health) = (RunState::Blocked, Some(GroupHealth::Failed));
+/// Marks each running group that clients cannot reach as starting or blocked, and returns the findings that its reason does not show.
+pub(super) fn mark_unreachable_groups(
+    cluster: &Cluster,
+    views: &mut [GroupView],
+    attributes: &[AttributeView],
+) -> Findings {
+    let mut waits = Findings::default();
+    let Some(state) = cluster.cluster_state() else { return waits };
+    for (group, view) in state.model.groups.iter().zip(views).filter(|(_, view)| view.state == RunState::Started) {
+        // The owner's own reports count before they are committed.
+        let node = view.node.clone().unwrap_or_default();
+        let fact = |wanted: NodeFact<'_>| {
+            node_facts(attributes, &node).find(|(fact, _)| *fact == wanted).map(|(_, value)| value)
+        };
+        let Some((severity, kind)) =
+            unreachable_finding(cluster, state.overrides.enabled_members(group), (&group.id, &node), fact)
+        else {
+            continue;
+        };
+        view.reason = kind.to_string().trim_end_matches('.').to_owned();
+        if severity == Failed {
+            (view.state, view.health) = (RunState::Blocked, Some(GroupHealth::Failed));
         } else {
-            (group.state, group.health) = (RunState::Starting, Some(GroupHealth::Changing));
+            (view.state, view.health) = (RunState::Starting, Some(GroupHealth::Changing));
+            waits.add(Info, kind);
         }
-        findings.insert(0, finding);
     }
-    findings
+    waits
+}
+
+impl ReportContext<'_> {
+    /// Adds the findings about providers, anycast addresses and the settings for them. `waits` holds those about unreachable groups.
+    pub(super) fn add_address_findings(&self, list: &mut Findings, status: &Status, mut waits: Findings) {
+        list.0.append(&mut waits.0);
+        let addressing = &self.cluster.config().addressing;
+        let reports = |wanted: NodeFact<'static>| {
+            let online = status.nodes.iter().filter(|node| node.online);
+            online.filter_map(move |node| {
+                Some((node.name.clone(), status.node_facts(&node.name).find(|(fact, _)| *fact == wanted)?.1))
+            })
+        };
+
+        for ip in addressing.providers.values().map(|provider| provider.address.ip) {
+            for (node, value) in reports(NodeFact::Provider(ip)) {
+                let kind =
+                    match ProviderStatus::decode(value).map(|(reported, error)| (reported, error.map(str::to_owned))) {
+                        Some((ProviderStatus::Missed, error)) => FindingKind::ProviderMissed { ip, node, error },
+                        Some((ProviderStatus::Unknown, Some(error))) => {
+                            FindingKind::ProviderSilent { ip, node, error, is_owner: true }
+                        }
+                        Some((ProviderStatus::Standby, Some(error))) => {
+                            FindingKind::ProviderSilent { ip, node, error, is_owner: false }
+                        }
+                        _ => continue,
+                    };
+                list.add(Degraded, kind);
+            }
+        }
+
+        for ip in addressing.anycast_addresses() {
+            let (mut serving, mut withdrawn) = (Vec::new(), None);
+            for (node, value) in reports(NodeFact::Anycast(ip)) {
+                match AnycastStatus::decode(value) {
+                    Some(AnycastStatus::Serving) => serving.push(node),
+                    Some(AnycastStatus::Failed(reason)) => withdrawn = withdrawn.or(Some((node, reason.to_string()))),
+                    _ => {}
+                }
+            }
+            let severity = if serving.is_empty() { Failed } else { withdrawn.as_ref().map_or(Info, |_| Degraded) };
+            list.add(severity, FindingKind::Anycast { ip, serving, withdrawn });
+        }
+        list.add(Degraded, self.cluster.cluster_state().and_then(|state| settings_mismatch(state, status)));
+    }
 }
 
 /// Returns a finding if a node would take a group over without the hook or the provider that another node has for it.
-fn settings_mismatch_finding(cluster: &Cluster, status: &Status) -> Option<AddressFinding> {
-    let state = cluster.cluster_state()?;
+fn settings_mismatch(state: &ClusterState, status: &Status) -> Option<FindingKind> {
     let reports =
         |node: &&NodeName| state.is_admitted(node) && state.nodes[*node].has_probed && !state.model.is_witness(node);
-    let is_online = |node: &&NodeName| online_nodes(status).any(|name| name == node.as_str());
+    let is_online = |node: &&NodeName| status.nodes.iter().any(|view| view.online && view.name == node.as_str());
     let mut nodes = state.node_order.iter().filter(reports).filter(is_online);
     let first = nodes.next()?;
     let other =
         nodes.find(|node| state.fact(node, NodeFact::LocalSettings) != state.fact(first, NodeFact::LocalSettings))?;
-
-    let text = format!(
-        "{first} and {other} have loaded different hooks, `ready::` tests, providers, probe ports or anycast addresses, so a failover may not \
-         work. Run `hearth apply` on the node with the right files, or `hearth reload` on every node."
-    );
-    Some(AddressFinding { health: Health::Degraded, text })
-}
-
-/// Returns why the provider does not route the address to its owner, or `None` if it does or its state is unknown.
-fn provider_routing_finding(provider: &ProviderConfig, owner: &str, value: Option<&str>) -> Option<AddressFinding> {
-    let ip = provider.address.ip;
-    let waiting = format!("Waiting for the provider to assign {ip} to {owner}");
-    let (health, text) = match value.and_then(ProviderStatus::decode) {
-        Some((ProviderStatus::Here | ProviderStatus::Unknown, _)) => return None,
-        Some((ProviderStatus::Yielded, _)) => {
-            let text = format!(
-                "{owner} has yielded {ip}, because the other node keeps taking it back. Repair the heartbeat paths, or, if \
-                 that node is down, assign the address to {owner} at the provider."
-            );
-            (Health::Failed, text)
-        }
-        Some((ProviderStatus::Overdue, None | Some(""))) => {
-            (Health::Failed, format!("{waiting}, which has taken too long."))
-        }
-        Some((ProviderStatus::Waiting | ProviderStatus::Overdue, Some(error))) if !error.is_empty() => {
-            (Health::Failed, format!("{waiting}: {error}."))
-        }
-        _ => (Health::Degraded, format!("{waiting}.")),
-    };
-    Some(AddressFinding { health, text })
-}
-
-fn provider_errors(status: &Status, ip: IpAddr) -> Vec<AddressFinding> {
-    let name = NodeFact::Provider(ip).name().into_owned();
-    let finding = |node| {
-        let (reported, error) = ProviderStatus::decode(node_attribute(status, node, &name)?)?;
-        if reported == ProviderStatus::Missed {
-            let error = error.map(|error| format!(": {error}")).unwrap_or_default();
-            let text = format!(
-                "The provider did not assign {ip} to {node}{error}. A failover to {node} may not work; fix the cause, then \
-                 run `hearth clear`."
-            );
-            return Some(AddressFinding { health: Health::Degraded, text });
-        }
-
-        let effect = match (reported, error?) {
-            (ProviderStatus::Unknown, error) => format!("the service keeps running: {error}"),
-            (ProviderStatus::Standby, error) => format!("a failover to {node} may not work: {error}"),
-            _ => return None,
-        };
-        Some(AddressFinding {
-            health: Health::Degraded,
-            text: format!("The provider of {ip} does not answer {node}; {effect}."),
-        })
-    };
-    online_nodes(status).filter_map(finding).collect()
-}
-
-fn anycast_finding(status: &Status, ip: IpAddr) -> AddressFinding {
-    let name = NodeFact::Anycast(ip).name().into_owned();
-    let reported = |node: &str| node_attribute(status, node, &name).and_then(AnycastStatus::decode);
-    let serving: Vec<&str> =
-        online_nodes(status).filter(|node| reported(node) == Some(AnycastStatus::Serving)).collect();
-    let failure = online_nodes(status).find_map(|node| match reported(node)? {
-        AnycastStatus::Failed(reason) => Some((node, reason)),
-        _ => None,
-    });
-    let detail = failure.map(|(node, reason)| format!(" It is withdrawn on {node}: {reason}.")).unwrap_or_default();
-
-    match (&serving[..], failure) {
-        ([], _) => AddressFinding {
-            health: Health::Failed,
-            text: format!("No online node serves the anycast address {ip}.{detail}"),
-        },
-        (_, failure) => AddressFinding {
-            health: if failure.is_some() { Health::Degraded } else { Health::Ok },
-            text: format!("The anycast address {ip} is on {}.{detail}", join_names(&serving)),
-        },
-    }
-}
-
-/// Appends the findings to a headline, and lowers its health to theirs.
-pub(super) fn add_findings(mut headline: Headline, findings: Vec<AddressFinding>) -> Headline {
-    for AddressFinding { health, text } in findings {
-        headline.is_only_unprotected &= health == Health::Ok;
-        if health == Health::Failed || headline.health == Health::Ok {
-            headline.health = health;
-        }
-        if !headline.service_sentence.contains(text.trim_end_matches('.')) {
-            headline.details.push(text);
-        }
-    }
-    headline
+    Some(FindingKind::LocalSettingsDiffer { nodes: [first.to_string(), other.to_string()] })
 }

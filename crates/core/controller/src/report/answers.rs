@@ -2,7 +2,7 @@
 //! node's state.
 
 use crate::Output;
-use crate::background::{Deferred, is_large_cluster};
+use crate::background::is_large_cluster;
 use crate::effects::refused;
 use crate::report::view::ReportContext;
 use hearth_api::Reply;
@@ -58,13 +58,8 @@ impl ReportContext<'_> {
             return tokens.iter().zip(replies).map(|(&token, reply)| Output::Reply { token, reply, more }).collect();
         }
 
-        let reply = if self.cluster.replica().can_be_cloned() {
-            Deferred::new(self.clone_for_thread(build))
-        } else {
-            // The reply still goes through the driver, so that it cannot overtake an older one.
-            let reply = build(*self);
-            Deferred::new(move || reply)
-        };
+        // Even a reply that is complete goes through the driver, so that it cannot overtake an older one.
+        let reply = self.defer(build);
         tokens.iter().map(|&token| Output::ReplyLater { token, reply: reply.clone(), more }).collect()
     }
 }

@@ -1,13 +1,12 @@
 //! Supplies the live facts for the forecast, and puts its result into the status.
 
 use crate::lease::watchdog::is_software_watchdog;
-use crate::report::summary::join_names;
 use crate::report::view::ReportContext;
-use hearth_api::{GroupView, Status};
+use hearth_api::GroupView;
 use hearth_cib::ClusterState;
 use hearth_forecast::{Forecast, ForecastInputs, Risk, Watchdog, readiness_risk};
 use hearth_scheduler::{LiveView, Plan};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The maximum number of entries in [`GroupView::losses`] and [`GroupView::standbys`], so that the status of a large
 /// cluster stays small.
@@ -65,28 +64,4 @@ pub(super) fn add_loss_forecasts(state: &ClusterState, plan: &Plan, forecast: &F
             *standbys = all.take(MAX_STANDBYS_SHOWN).map(ToString::to_string).collect();
         }
     }
-}
-
-/// Returns sentences about the first group that a fault or a command has left without protection.
-pub(super) fn describe_first_risk(state: &ClusterState, status: &Status, forecast: &Forecast) -> Option<String> {
-    // The first line of the status has its own notice for maintenance.
-    let is_fault = |risk: &Risk| !risk.is_due_to_config() && *risk != Risk::Unmanaged;
-    let (index, loss, risk) = forecast
-        .risks()
-        .filter(|(.., risk)| is_fault(risk))
-        .min_by_key(|candidate| *candidate.2 == Risk::Constraints)?;
-    let (label, view) = (status.groups[index].label(), loss.to_status_view(state, &state.model.groups[index]));
-    let lacks_backup =
-        |risk: &Risk| matches!(risk, Risk::StandbyObstacle { .. } | Risk::Isolated { .. } | Risk::Unscored { .. });
-    if !lacks_backup(risk) {
-        return Some(view.describe_for_group(label));
-    }
-
-    let affected: BTreeSet<usize> =
-        forecast.risks().filter(|(.., risk)| lacks_backup(risk)).map(|(index, ..)| index).collect();
-    let labels: Vec<&str> = affected.iter().map(|index| status.groups[*index].label()).collect();
-    let suffix =
-        if labels.len() < status.groups.len() { format!(" for {}", join_names(&labels)) } else { String::new() };
-    let remedy = view.remedy.map(|remedy| format!(" {remedy}")).unwrap_or_default();
-    Some(format!("There is no backup node{suffix}: {}.{remedy}", risk.reason(&loss.node)))
 }

@@ -330,8 +330,8 @@ impl ReportContext<'_> {
             _ => format!("is {state}"),
         };
         let label = self.cluster.config().group_label(&group.id);
-        let answer = match (self.describe_unreachable_owner(cluster_state, group, label), assignment, &state) {
-            (Some(text), _, _) => text,
+        let answer = match (self.silent_owner(cluster_state, group, label), assignment, &state) {
+            (Some(finding), _, _) => finding.to_string(),
             (None, Some(assignment), RunState::Started) => {
                 let limited =
                     planner_stop_reason(placement).filter(|_| cluster_state.group_limits.contains_key(&group.id));
@@ -469,7 +469,7 @@ fn add_manual_remedy(
     if let Some(node) = lost {
         if group.holds_data() && !cluster.has_three_or_more_nodes() && cluster.has_missed_writes(node) {
             return format!(
-                "{text}, which kept running after this node stopped and has newer data. Boot {node}, or start hearthd there. Run \
+                "{text}. {node} kept running after this node stopped, and has newer data. Boot {node}, or start hearthd there. Run \
                  `hearth node confirm-off {node}` only if {node} is off and this node's data is good enough"
             );
         }

@@ -2,6 +2,7 @@
 
 use crate::admin::node_list::NodeListChanges;
 use crate::agreement::Agreement;
+use crate::background::{Deferred, is_large_cluster};
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
@@ -10,6 +11,7 @@ use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::requests::Requests;
 use crate::resources::Resources;
+use hearth_cib::MemberState;
 
 /// Shared references to every component of a node's controller, so that building a report cannot change anything.
 #[derive(Clone, Copy)]
@@ -24,9 +26,32 @@ pub(crate) struct ReportContext<'a> {
     pub dc: &'a Dc,
     pub node_changes: &'a NodeListChanges,
     pub fx: &'a Effects,
+    pub host: &'a crate::HostFacts,
 }
 
 impl ReportContext<'_> {
+    /// Returns true if this node is a member, and nothing suggests that its cluster state is outdated. That may be the case without
+    /// a link, and while the node is waiting for its peers after a pause or the return of a link.
+    pub(crate) fn is_current_member(&self) -> bool {
+        let (cluster, lease) = (self.cluster, self.lease);
+        let local = cluster.cluster_state().and_then(|state| state.nodes.get(cluster.local()));
+        local.is_some_and(|node| node.member == MemberState::Admitted && node.incarnation == cluster.incarnation())
+            && lease.confirmed()
+            && !(cluster.cannot_write() || cluster.is_listening() || lease.is_isolated() || lease.is_suspended())
+    }
+
+    /// Returns the result of `read`. In a large cluster, the driver computes it on another thread from a copy of the node's state.
+    pub(crate) fn defer<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(ReportContext<'_>) -> T + Send + 'static,
+    ) -> Deferred<T> {
+        if self.cluster.cluster_state().is_some_and(is_large_cluster) && self.cluster.replica().can_be_cloned() {
+            return Deferred::new(self.clone_for_thread(read));
+        }
+        let result = read(*self);
+        Deferred::new(move || result)
+    }
+
     /// Clones every component, and returns a closure that runs `read` on the copy on another thread.
     pub(crate) fn clone_for_thread<T, F: FnOnce(ReportContext<'_>) -> T + Send>(
         &self,
@@ -35,7 +60,7 @@ impl ReportContext<'_> {
         let (cluster, agreement, requests) = (self.cluster.clone(), self.agreement.clone(), self.requests.clone());
         let (resources, lease, fencing) = (self.resources.clone(), self.lease.clone(), self.fencing.clone());
         let (epoch, dc, node_changes) = (self.epoch.clone(), self.dc.clone(), self.node_changes.clone());
-        let fx = self.fx.clone();
+        let (fx, host) = (self.fx.clone(), self.host.clone());
         move || {
             read(ReportContext {
                 cluster: &cluster,
@@ -48,6 +73,7 @@ impl ReportContext<'_> {
                 dc: &dc,
                 node_changes: &node_changes,
                 fx: &fx,
+                host: &host,
             })
         }
     }

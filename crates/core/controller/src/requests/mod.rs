@@ -257,6 +257,11 @@ impl Requests {
         self.watchers.push(token);
     }
 
+    /// Schedules a status update for the watchers, because the status has changed without an event.
+    pub(crate) fn update_watchers(&mut self) {
+        self.watch_due = true;
+    }
+
     /// Registers a client that receives every event after `last_event`, optionally only about `subject`.
     pub(crate) fn add_timeline_follower(&mut self, token: u64, subject: Option<String>, last_event: u64) {
         self.followers.push(TimelineFollower { token, subject, last_event });

@@ -11,7 +11,7 @@ use hearth_wire::{Message, PacketErrorKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const LAST_CHECKED_KIND: usize = 53;
+const LAST_CHECKED_KIND: usize = 55;
 
 /// Returns the index of an input's kind in [`sample_inputs`]. A new kind must be added to both.
 fn kind_index(input: &Input) -> usize {
@@ -61,7 +61,7 @@ fn kind_index(input: &Input) -> usize {
         Input::Address(_) => 42,
         Input::DiskHung(_) => 43,
         Input::WatchMembers(_) => 44,
-        Input::Condition { .. } => 45,
+        Input::Reviewed(_) => 45,
         Input::OpsFinished { .. } => 46,
         Input::Readiness(_) => 47,
         Input::StartWaiting { .. } => 48,
@@ -69,6 +69,8 @@ fn kind_index(input: &Input) -> usize {
         Input::ReadinessUnknown => 50,
         Input::ThirdMachinesProbed(_) => 51,
         Input::ProbedByPeer => 52,
+        Input::OutageHistory(_) => 53,
+        Input::Host(_) => 54,
     }
 }
 
@@ -193,7 +195,7 @@ fn device_kinds(text: String, request_number: u64, flag: bool) -> Vec<Input> {
 }
 
 /// The inputs of `hearth apply`, checks and hooks, which follow those of [`device_kinds`].
-fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 16] {
+fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 18] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
         Input::Installed { config: Box::new(config), precedence: hearth_controller::ReloadPrecedence::Over(number) },
@@ -207,11 +209,7 @@ fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input;
         }),
         Input::DiskHung(number.is_multiple_of(2)),
         Input::WatchMembers(["web".into()].into()),
-        Input::Condition {
-            condition: hearth_controller::Condition::GroupDown("web".into()),
-            holds: true,
-            text: "down".into(),
-        },
+        Input::Reviewed(Default::default()),
         Input::OpsFinished {
             watched: vec!["web".into()],
             results: vec![OpResult {
@@ -227,6 +225,10 @@ fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input;
         Input::ReadinessUnknown,
         Input::ThirdMachinesProbed(hearth_controller::ThirdMachineProbe::Unanswered),
         Input::ProbedByPeer,
+        Input::OutageHistory(
+            serde_json::from_str(r#"{"seen_ms":9,"groups":{"web":{"since_ms":1,"outages":[]}}}"#).unwrap(),
+        ),
+        Input::Host(hearth_controller::HostFacts { is_disabled_at_boot: true, ..Default::default() }),
     ]
 }
 

@@ -19,7 +19,8 @@ const GROUPS_NAMED: usize = 3;
 
 pub(super) fn health_tone(status: &Status) -> Tone {
     match status.health {
-        Health::Ok => Tone::Good,
+        Health::Ok if !status.is_planned_work() => Tone::Good,
+        Health::Ok => Tone::Warn,
         Health::Degraded => Tone::Warn,
         _ => Tone::Bad,
     }

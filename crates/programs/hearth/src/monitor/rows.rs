@@ -46,7 +46,7 @@ pub(super) fn group_lines(
             labels::group_label(status, group),
             availability_text(status, group),
         ));
-        if is_selected && group.is_down() && !status.summary.contains(group.reason.trim_end_matches('.')) {
+        if is_selected && group.is_down() && !status.is_explained_in_summary(group) {
             lines.extend(wrap_indented(&group.reason, 4, width, Style::new()));
         }
 

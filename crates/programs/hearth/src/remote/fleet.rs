@@ -27,6 +27,7 @@ struct ClusterRow {
     host: String,
     /// The health of the cluster, which is `unknown` if no node responded.
     health: Health,
+    is_planned: bool,
     summary: String,
 }
 
@@ -115,12 +116,24 @@ async fn query_cluster(name: String, hosts: Vec<SshHost>) -> ClusterRow {
         }
         match timeout(NEXT_NODE_QUERY_DELAY, queries.join_next()).await {
             Ok(Some(Ok(Ok((host, status))))) => {
-                return ClusterRow { name, host: host.0, health: status.health, summary: status.summary };
+                return ClusterRow {
+                    name,
+                    host: host.0,
+                    is_planned: status.is_planned_work(),
+                    health: status.health,
+                    summary: status.summary,
+                };
             }
             Ok(Some(Ok(Err(error)))) => errors.push(format!("{error:#}")),
             Ok(Some(Err(error))) => errors.push(error.to_string()),
             Ok(None) => {
-                return ClusterRow { name, host: String::new(), health: "unknown".into(), summary: errors.join("; ") };
+                return ClusterRow {
+                    name,
+                    host: String::new(),
+                    is_planned: false,
+                    health: "unknown".into(),
+                    summary: errors.join("; "),
+                };
             }
             Err(_) => {}
         }
@@ -151,7 +164,8 @@ fn render_table(rows: &[ClusterRow], style: &OutputStyle) -> String {
     let mut page = Page::new(style);
     for row in rows {
         let tone = [Tone::Bad, Tone::Bad, Tone::Warn, Tone::Good][usize::from(health_rank(&row.health))];
-        page.push(&format!("{:width$}  ", row.name)).push_styled(tone, &format!("{:8}", row.health));
+        let (tone, state) = if row.is_planned { (Tone::Warn, "planned") } else { (tone, row.health.as_str()) };
+        page.push(&format!("{:width$}  ", row.name)).push_styled(tone, &format!("{state:8}"));
         page.push(&format!("  {}", row.summary)).end_line();
     }
     page.text().to_owned()

@@ -90,7 +90,10 @@ pub(crate) fn input(input: &Input) -> String {
             format!("{resource}: {}", reason.as_deref().unwrap_or("no longer waiting"))
         }
         Input::WatchMembers(_) => "a hook has been removed".to_owned(),
-        Input::HookFailed { text, .. } | Input::Condition { text, .. } => text.clone(),
+        Input::HookFailed { text, .. } => text.clone(),
+        Input::Reviewed(_) => "the findings were reviewed".to_owned(),
+        Input::OutageHistory(_) => "the outage history was read".to_owned(),
+        Input::Host(_) => "the state of the host has changed".to_owned(),
         Input::Address(report) => format!("{report:?}"),
         Input::InstallFinished { id } => format!("the version with the id {id} is installed"),
         Input::InstallFailed { number, reason } => format!("version {number} is not in effect: {reason}"),
@@ -192,7 +195,7 @@ fn describe_output(output: &Output) -> Option<String> {
         Output::Notify(change) => format!("notify {} {}", change.name, change.state.as_str()),
         Output::FromPeer { node, payload } => format!("{} encrypted bytes from {node}", payload.len()),
         Output::Halt { reason } => format!("exit: {reason}"),
-        Output::Event(_) => return None,
+        Output::Event(_) | Output::Review(_) | Output::SaveOutages(_) => return None,
     })
 }
 

@@ -186,17 +186,12 @@ fn an_isolated_node_needs_a_confirmation_for_every_other_node() {
 
 /// Harm: a node that was unplugged records an outage of a group that its peer has served throughout.
 #[test]
-fn an_unplugged_node_knows_that_its_view_of_the_peer_is_outdated() {
+fn an_unplugged_node_records_no_outage_of_its_peer() {
     let groups = vec![group(&["a"], vec![address(IP)])];
-    let mut cluster = TestCluster::with_layout(2, groups, |_| {}).start_serving();
+    let mut cluster = TestCluster::with_layout(2, groups, |layout| layout.records_outages = true).start_serving();
     cluster.pull_cables(B);
-    for step in 0..3000 {
-        if step == 2000 {
-            cluster.plug_cables(B);
-        }
-        let status = cluster.status(B);
-        assert!(status.internal.is_outdated || status.groups[0].state == "started", "{}", cluster.report());
-        cluster.run(ms(1));
-    }
-    assert!(!cluster.status(B).internal.is_outdated, "{}", cluster.report());
+    cluster.run(ms(2000));
+    cluster.plug_cables(B);
+    cluster.run(ms(6000));
+    assert_eq!([A, B].map(|node| cluster.status(node).availability[0].outages.len()), [0, 0], "{}", cluster.report());
 }

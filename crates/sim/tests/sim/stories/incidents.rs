@@ -1,44 +1,39 @@
 //! Every node names the same cause for an interruption, and only a fault counts as a failover.
 
 use crate::stories::cluster::{A, B, IP, TestCluster, address, group, ms, script};
-use hearth_api::IncidentKind::{self, Fault, Planned};
+use crate::stories::outage_records::recording_pair;
 use hearth_sim::agent::AgentFault;
-use hearth_sim::layout::LinkKind;
 use hearth_sim::{Act, FeatureAct, Layout};
 
 fn serving_pair() -> TestCluster {
-    let configure = |layout: &mut Layout| (layout.links, layout.auto_failback) = (vec![LinkKind::Network; 2], false);
-    let mut cluster =
-        TestCluster::with_layout(2, vec![group(&["a"], vec![address(IP), script("web")])], configure).start_serving();
-    cluster.run(ms(3000));
-    cluster
+    recording_pair(|_| {})
 }
 
 /// Waits until the group is running on b, and compares the incident on each running daemon.
-fn assert_incident(cluster: &mut TestCluster, kind: IncidentKind, cause: &str) {
+fn assert_incident(cluster: &mut TestCluster, is_fault: bool, cause: &str) {
     cluster.wait_for(ms(20_000), "web is running on b", |cluster| cluster.is_running(B, "web"));
     cluster.run(ms(1000));
     for status in [A, B].into_iter().filter_map(|node| cluster.site.status(node)) {
-        let incident = &status.internal.incidents[IP];
-        assert!(incident.cause.starts_with(cause), "{}: {incident:?}", status.local);
-        assert_eq!((&*incident.node, incident.kind, incident.ended_at.is_some()), ("a", kind, true), "{cause}");
+        let (moved, outage) = (&status.moves[0], &status.moves[0].outage);
+        assert!(outage.cause.starts_with(cause), "{}: {outage:?}", status.local);
+        assert_eq!((&*moved.to, outage.failover.is_some()), ("b", is_fault), "{cause}");
     }
     let assignment = cluster.events(B).rev().find_map(|(_, event)| event.assignment.as_ref()).unwrap();
-    assert_eq!(assignment.after_fault, kind == Fault, "{cause}");
+    assert_eq!(assignment.after_fault, is_fault, "{cause}");
 }
 
 #[test]
 fn an_interruption_names_its_cause() {
-    for (act, kind, cause) in [
-        (Act::PowerOff(A), Fault, "a stopped responding"),
-        (Act::Pull { node: A, link: 0 }, Fault, "a lost a network link"),
-        (Act::Stop(A), Planned, "hearthd was stopped on a"),
-        (Act::Feature(B, FeatureAct::NodeStandby(A, true)), Planned, "a was drained"),
-        (Act::Standby(A), Planned, "planned move"),
+    for (act, is_fault, cause) in [
+        (Act::PowerOff(A), true, "a stopped responding"),
+        (Act::Pull { node: A, link: 0 }, true, "a lost a network link"),
+        (Act::Stop(A), false, "hearthd was stopped on a"),
+        (Act::Feature(B, FeatureAct::NodeStandby(A, true)), false, "a was drained"),
+        (Act::Standby(A), false, "planned move"),
     ] {
         let mut cluster = serving_pair();
         cluster.act(&act);
-        assert_incident(&mut cluster, kind, cause);
+        assert_incident(&mut cluster, is_fault, cause);
     }
 }
 
@@ -84,7 +79,7 @@ fn a_failed_restart_completes_the_cause() {
     let mut cluster = serving_pair();
     cluster.set_agent_fault(A, "web", Some(AgentFault::FailStart));
     cluster.act(&Act::ResourceDies { node: A, resource: "web".into() });
-    assert_incident(&mut cluster, Fault, "web failed on a (it is not running), and then web failed to start on a (");
+    assert_incident(&mut cluster, true, "web failed on a (it is not running), and then web failed to start on a (");
 }
 
 #[test]
@@ -98,7 +93,7 @@ fn a_lost_link_remains_the_cause_while_no_other_node_can_take_over() {
     cluster.act(&Act::ResourceDies { node: A, resource: "web".into() });
     cluster.wait_for(ms(20_000), "b sees the failure", |cluster| !cluster.status(B).failures.is_empty());
     cluster.act(&Act::Plug { node: B, link: 0 });
-    assert_incident(&mut cluster, Fault, "a lost a network link");
+    assert_incident(&mut cluster, true, "a lost a network link");
 }
 
 #[test]
@@ -130,7 +125,7 @@ fn a_failure_that_was_recovered_is_not_blamed_for_a_planned_move() {
     cluster.wait_for(ms(20_000), "b sees the fault", |cluster| cluster.status(B).interrupted_by_fault == [IP]);
     cluster.wait_for(ms(20_000), "web has recovered", |cluster| cluster.status(B).interrupted_by_fault.is_empty());
     cluster.act(&Act::Standby(A));
-    assert_incident(&mut cluster, Planned, "planned move");
+    assert_incident(&mut cluster, false, "planned move");
 }
 
 /// Harm: the backup node reports a healthy cluster while the database on the rebooted owner is still starting.
@@ -145,9 +140,9 @@ fn a_reboot_within_deadtime_is_an_interruption() {
     cluster.wait_for(ms(20_000), "web has recovered", |cluster| cluster.status(B).groups[0].state == "started");
 
     assert!(cluster.is_running(A, "web"));
-    let incident = &cluster.status(B).internal.incidents[IP];
-    assert_eq!(incident.cause, "a or its hearthd was restarted");
-    assert!((200..500).contains(&incident.detection_ms), "{incident:?}");
+    let outage = &cluster.status(B).availability[0].outages[0];
+    assert_eq!(outage.cause, "a or its hearthd was restarted");
+    assert!(outage.took_ms > Some(200), "{outage:?}");
 }
 
 #[test]
@@ -156,7 +151,7 @@ fn a_restart_of_the_daemon_alone_is_no_interruption() {
     cluster.kill(A);
     cluster.start(A);
     cluster.run(ms(3000));
-    assert_eq!(cluster.status(B).internal.incidents.get(IP), None);
+    assert_eq!(cluster.status(B).availability[0].outages, []);
 }
 
 #[test]

@@ -118,7 +118,11 @@ fn a_disabled_member_and_its_successors_stay_stopped_and_degrade_the_health() {
     assert_eq!(running_ids(&cluster, A), [IP]);
     cluster.run(ms(100));
     assert!(cluster.status(B).health == "degraded" && cluster.status(B).summary.contains("only partly running on a"));
-    assert!(cluster.status(B).summary.ends_with("db is disabled."), "{}", cluster.status(B).summary);
+    assert!(
+        cluster.status(B).summary.ends_with("run `hearth resource start db` to end that."),
+        "{}",
+        cluster.status(B).summary
+    );
     assert_reply(&mut cluster, resource_request(ResourceAction::Start, "web"), "Refused", "resource start db");
 
     power_cycle_both(&mut cluster);

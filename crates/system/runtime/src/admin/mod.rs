@@ -2,6 +2,7 @@
 
 pub(crate) mod control;
 pub(crate) mod deploy;
+pub(crate) mod host_facts;
 pub(super) mod main_request;
 mod objections;
 pub(crate) mod reload;

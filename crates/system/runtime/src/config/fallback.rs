@@ -10,6 +10,7 @@ use crate::admin::versions::edit::{config_files, with_files};
 use crate::heartbeat::signers::removed_keys;
 use crate::persistence::vault;
 use hearth_api::ConfigFiles;
+use hearth_api::UnusableFiles;
 use hearth_config::{Environment, Level, Sources};
 
 const FILE_NAME: &str = "last-config";
@@ -39,17 +40,6 @@ pub(crate) fn read_without_texts(dirs: &Directories) -> std::io::Result<Sources>
 pub(crate) fn with_saved_files(dirs: &Directories, on_disk: &Sources) -> Option<Sources> {
     on_disk.ha_cf.as_ref()?;
     Some(with_files(on_disk, &read_saved_files(dirs)?))
-}
-
-/// The effect of errors in the files on disk on the next start of the daemon.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum UnusableFiles {
-    /// The daemon would start with the texts that it has loaded last.
-    Fallback,
-    /// The daemon would not start.
-    Fatal,
-    /// The daemon would start without the key that it is signing with now, and would refuse its peers.
-    MissingKey,
 }
 
 /// Examines the files on disk whenever they have changed.

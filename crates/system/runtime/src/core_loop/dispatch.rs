@@ -31,13 +31,7 @@ impl CoreLoop {
             input.clone()
         });
 
-        let applied = controller.cluster_state().map(|state| state.applied);
         controller.handle(now, input, &mut out);
-        let has_event = || out.iter().any(|output| matches!(output, Output::Event(_)));
-        if controller.cluster_state().map(|state| state.applied) != applied && !has_event() {
-            // Fails only when the main thread has ended, which ends the daemon.
-            let _ = self.core.to_main.send(MainMessage::StateChanged);
-        }
 
         if let Some(Err(violation)) = self.invariants.as_mut().map(|checker| checker.check(controller, &out)) {
             // Stop checking after the first violation, because later reports would only repeat it.

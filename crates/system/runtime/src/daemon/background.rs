@@ -1,10 +1,12 @@
-//! Computes placements and replies for a large cluster in the background, so that the core loop does not have to.
+//! Computes placements, reviews and replies for a large cluster in the background, so that the core loop does not have to.
 
 use crate::admin::control::clients::ControlClients;
 use crate::messages::LoopSender;
+use crate::resources::readiness::ReadinessTester;
 use hearth_api::Reply;
-use hearth_controller::{ComputedPlacement, Deferred, Input};
+use hearth_controller::{ComputedPlacement, Deferred, Input, Review};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::watch;
 
 /// The token of a request, its reply, and whether more replies will follow.
 type DeferredReply = (u64, Deferred<Reply>, bool);
@@ -15,6 +17,25 @@ pub(crate) fn compute_placement(number: u64, placement: Deferred<ComputedPlaceme
         placement.get();
         to_loop.send_input(Input::Planned { number });
     });
+}
+
+/// The handle of the task that computes the newest review.
+pub(crate) type ReviewSender = watch::Sender<Option<Deferred<Review>>>;
+
+/// Starts the task that computes reviews one at a time, and passes their results on.
+pub(crate) fn start_reviewer(readiness: ReadinessTester, to_loop: LoopSender) -> ReviewSender {
+    let (sender, mut reviews) = watch::channel(None::<Deferred<Review>>);
+    tokio::spawn(async move {
+        while reviews.changed().await.is_ok() {
+            let newest = reviews.borrow_and_update().clone();
+            let Ok(Some(review)) = tokio::task::spawn_blocking(move || newest.map(|it| it.get().clone())).await else {
+                continue;
+            };
+            readiness.observe(review.remote_groups);
+            review.report.into_iter().for_each(|report| to_loop.send_input(Input::Reviewed(report)));
+        }
+    });
+    sender
 }
 
 /// The handle of a task that computes deferred replies one at a time.

@@ -4,6 +4,7 @@
 use crate::admin::control;
 use crate::admin::control::clients::ControlClients;
 use crate::admin::deploy::DeployService;
+use crate::admin::host_facts::HostWatcher;
 use crate::admin::main_request::MainRequest;
 use crate::admin::reload::{
     LoadResult, LoadedConfig, PendingReload, ReloadJob, ReloadOutcome, ReloadRequester, Requester, RunningConfig,
@@ -68,6 +69,7 @@ pub(crate) struct MainThread {
     suspend: SuspendInhibitor,
     clients: ControlClients,
     reply_worker: ReplyWorker,
+    reviews: background::ReviewSender,
     events: EventLog,
     history: EventHistory,
     /// The wall time of the boot, as last sent in [`Input::WallClock`], in milliseconds since the Unix epoch.
@@ -97,7 +99,11 @@ impl MainThread {
         let agents = build_agents(&config, &dirs, &agent, &to_loop);
         let ops = OperationRunner::new(agents, agent.clone(), readiness.clone(), to_loop.clone())?;
 
-        let clients = ControlClients::new(commit);
+        let host = HostWatcher::new(dirs.clone(), to_loop.clone());
+        let clients = ControlClients::new(commit, host.clone());
+        let boot_wall_ms = crate::os::clock::wall_ms(hearth_types::Timestamp::ZERO);
+        to_loop.send_input(Input::WallClock { boot_ms: boot_wall_ms });
+        to_loop.send_input(Input::OutageHistory(clients.outages.open(dirs.state.clone())));
         let listener = control::listen(&dirs.run.join("control"))?;
         let (requests_tx, requests) = tokio::sync::mpsc::channel(1);
         let deploy = DeployService::new(
@@ -110,13 +116,8 @@ impl MainThread {
         );
         worker.spawn(deploy.clone(), agent.clone(), to_loop.clone())?;
 
-        tokio::spawn(clients.clone().watch_availability(
-            to_loop.clone(),
-            readiness.clone(),
-            dirs.state.clone(),
-            dirs.run.clone(),
-        ));
-        tokio::spawn(clients.clone().watch_files(deploy.clone()));
+        let reviews = background::start_reviewer(readiness.clone(), to_loop.clone());
+        tokio::spawn(host.watch(deploy.clone()));
         tokio::spawn(control::serve(listener, clients.clone(), to_loop.clone(), requests_tx));
         tokio::spawn(async {
             if let Err(error) = Reaper::immediate().run().await {
@@ -153,10 +154,11 @@ impl MainThread {
             disk_locks,
             suspend: SuspendInhibitor::default(),
             reply_worker: ReplyWorker::start(clients.clone()),
+            reviews,
             clients,
             events: EventLog::new(),
             history,
-            boot_wall_ms: 0,
+            boot_wall_ms,
             fence_timeouts_task,
             requests,
             deploy,
@@ -194,7 +196,6 @@ impl MainThread {
                             MainMessage::Output(output) => reason = self.execute_output(*output).or(reason),
                             MainMessage::Duties(duties) => self.addresses.on_duties(&self.config, *duties),
                             MainMessage::HoldsResources(holds) => self.suspend.set_inhibited(holds),
-                            MainMessage::StateChanged => self.clients.notify_state_changed(),
                             MainMessage::AboutToReset(resources, done) => {
                                 tracing::error!("resetting this machine now: {resources} has not stopped");
                                 self.history.sync(done);
@@ -208,6 +209,7 @@ impl MainThread {
                         self.checks.set_checks(Default::default());
                         self.hooks.wait_for_last_calls().await;
                         self.clients.shut_down().await;
+                        self.clients.outages.flush().await;
                         self.alerts.wait_for_delivery(ALERT_SHUTDOWN_TIMEOUT).await;
                         self.agent.finish_relaying().await;
                         self.history.wait_until_durable();
@@ -234,7 +236,7 @@ impl MainThread {
         }
     }
 
-    /// Reports the wall clock to the controller at the start, and whenever it has been set.
+    /// Reports the wall clock to the controller whenever it has been set.
     fn report_wall_clock(&mut self) {
         let boot_ms = crate::os::clock::wall_ms(hearth_types::Timestamp::ZERO);
         if boot_ms.abs_diff(self.boot_wall_ms) > MIN_CLOCK_STEP_MS {
@@ -287,6 +289,8 @@ impl MainThread {
             Output::Announce { resources, burst } => self.network.announce_addresses(&resources, burst),
             Output::Reply { token, reply, more: has_more } => self.clients.send_reply(token, reply, has_more),
             Output::ReplyLater { token, reply, more: has_more } => self.reply_worker.enqueue((token, reply, has_more)),
+            Output::Review(review) => _ = self.reviews.send_replace(Some(review)),
+            Output::SaveOutages(history) => self.clients.outages.save(history),
             Output::Plan { number, placements } => {
                 background::compute_placement(number, placements, self.to_loop.clone())
             }
@@ -297,10 +301,6 @@ impl MainThread {
                 }
                 self.events.write(&event);
                 self.history.append(&event);
-                if let Some(is_paused) = event.pause_transition(&self.config.cluster.local) {
-                    self.clients.set_paused(is_paused);
-                }
-                self.clients.notify_state_changed();
             }
             Output::Halt { reason } => return Some(reason),
             Output::Send { .. }

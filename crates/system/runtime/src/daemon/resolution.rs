@@ -115,7 +115,8 @@ fn notify_systemd(state: &[NotifyState<'_>]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::fallback::{FileExaminer, UnusableFiles, save_loaded_files};
+    use crate::config::fallback::{FileExaminer, save_loaded_files};
+    use hearth_api::UnusableFiles;
     use std::os::unix::fs::PermissionsExt;
 
     /// Harm: a node stays down after a reboot, because an editor or a power cut has left NUL bytes in a file.

@@ -1,13 +1,12 @@
 //! Passes the requests of clients to the controller, and its replies back.
 
-use super::availability::Availability;
-use super::outage_histograms::OutageHistograms;
-use super::state_disk::StateDisk;
 use super::{
     CLIENT_TIMEOUT, MAX_CLIENTS, MAX_PENDING_AUTH, MAX_QUEUED_REPLIES, MAX_WATCHERS, SHUTDOWN_TIMEOUT,
-    fill_in_wall_times, migration, unusable_files,
+    fill_in_wall_times,
 };
+use crate::admin::host_facts::HostWatcher;
 use crate::messages::LoopSender;
+use crate::persistence::outages::OutageStore;
 use hearth_api::{Reply, Request};
 use hearth_controller::Input;
 use std::collections::BTreeMap;
@@ -16,7 +15,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc};
 
 /// A reply, and whether more replies to the same request will follow.
 type QueuedReply = (Box<Reply>, bool);
@@ -36,14 +35,10 @@ pub(crate) struct ControlClients {
     pub(super) watcher_permits: Arc<Semaphore>,
     /// The semaphore that limits the number of concurrent user group lookups.
     pub(super) auth_permits: Arc<Semaphore>,
-    /// The availability history of each group.
-    pub(super) availability: Arc<Mutex<Availability>>,
-    /// The durations of the groups' outages since this daemon started.
-    pub(super) outages: Arc<Mutex<OutageHistograms>>,
-    /// The notifier for every event that may affect the availability of a group.
-    pub(super) state_changed: Arc<Notify>,
-    pub(super) state_disk: Arc<StateDisk>,
-    pub(super) unusable_files: Arc<Mutex<Option<crate::config::fallback::UnusableFiles>>>,
+    /// The stored outage history.
+    pub(crate) outages: Arc<OutageStore>,
+    /// The source of the facts about the host, which are refreshed for each status.
+    pub(super) host: Option<Arc<HostWatcher>>,
     /// The path and inode of the socket. A clean shutdown removes the socket, so a leftover socket means that the
     /// daemon died.
     pub(super) socket: Arc<OnceLock<(PathBuf, u64)>>,
@@ -62,11 +57,8 @@ impl Default for ControlClients {
             request_permits: permits(MAX_CLIENTS),
             watcher_permits: permits(MAX_WATCHERS),
             auth_permits: permits(MAX_PENDING_AUTH),
-            availability: Arc::default(),
             outages: Arc::default(),
-            state_changed: Arc::default(),
-            state_disk: Arc::default(),
-            unusable_files: Arc::default(),
+            host: None,
             socket: Arc::default(),
             commit: None,
         }
@@ -75,8 +67,13 @@ impl Default for ControlClients {
 
 impl ControlClients {
     /// Creates an empty set of clients. Every status that they receive names `commit`.
-    pub(crate) fn new(commit: Option<&'static str>) -> ControlClients {
-        ControlClients { commit, ..ControlClients::default() }
+    pub(crate) fn new(commit: Option<&'static str>, host: Arc<HostWatcher>) -> ControlClients {
+        ControlClients { commit, host: Some(host), ..ControlClients::default() }
+    }
+
+    /// Returns the time at which a group was last running on this node, in milliseconds since 1970.
+    pub(crate) fn last_ran_ms(&self, group: &str) -> Option<u64> {
+        self.outages.last_ran_ms(group)
     }
 
     /// Queues a reply for the client that sent the request `token`, after filling in wall times.
@@ -86,12 +83,6 @@ impl ControlClients {
         fill_in_wall_times(&mut reply);
         if let Reply::Status { status } = &mut *reply {
             status.commit = self.commit.map(str::to_owned);
-            self.add_history(status);
-            self.state_disk.add_warning(status);
-            unusable_files::add_warnings(status);
-            if let Some([_, run_dir]) = self.state_disk.directories.get() {
-                migration::add_warning(run_dir, status);
-            }
         }
 
         let mut pending = self.pending_requests.lock().unwrap_or_else(PoisonError::into_inner);

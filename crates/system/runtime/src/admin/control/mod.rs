@@ -3,15 +3,8 @@
 //! Root and the group haclient may send commands; the group hearth-view has read-only access. Request sizes, queues,
 //! waiting times and the number of clients are all bounded.
 
-pub(super) mod availability;
 pub(crate) mod clients;
-mod conditions;
 mod earlier_events;
-mod file_watch;
-pub(crate) mod migration;
-pub(super) mod outage_histograms;
-pub(super) mod state_disk;
-mod unusable_files;
 
 use super::main_request::MainRequest;
 use super::reload::Requester;
@@ -23,6 +16,7 @@ use clients::ControlClients;
 use hearth_api::{ChangeSource, Reply, Request, TimelineEvent};
 use hearth_controller::Input;
 use hearth_types::Timestamp;
+use jiff::tz::TimeZone;
 use nix::unistd::{Gid, Group, Uid, User};
 use std::io;
 use std::os::fd::AsFd;
@@ -242,9 +236,11 @@ impl ClientConnection {
                 }
             };
 
-        if matches!(request, Request::Status | Request::Watch) {
-            self.clients.state_disk.measure_free_space().await;
+        let (host, is_watching) = (self.clients.host.as_ref(), matches!(request, Request::Watch));
+        if let Some(host) = host.filter(|_| is_watching || matches!(request, Request::Status)) {
+            host.refresh().await;
         }
+        let mut refreshes = tokio::time::interval(super::host_facts::SHORT_INTERVAL);
 
         let earlier_events = earlier_events::EarlierEvents::for_request(&request);
         let _request_permit = self.clients.request_permits.acquire().await;
@@ -264,6 +260,9 @@ impl ClientConnection {
                         }
                     }
                     None => break Err(io::ErrorKind::BrokenPipe.into()),
+                },
+                _ = refreshes.tick(), if is_watching => if let Some(host) = host.cloned() {
+                    tokio::spawn(async move { host.refresh().await });
                 },
                 unread = reader.fill_buf() => {
                     if unread.is_ok_and(|unread| !unread.is_empty()) {
@@ -369,6 +368,8 @@ pub(super) fn fill_in_wall_times(reply: &mut Reply) {
     match reply {
         Reply::Status { status } => {
             status.wall_ms = clock::wall_ms(clock::now());
+            let now_ms = status.wall_ms;
+            status.fill_in_failover_time(|at_ms| format_local_time(at_ms, now_ms, &TimeZone::system()));
             for failure in &mut status.failures {
                 failure.wall_ms = failure.reported_ms.unwrap_or_else(|| boot_to_wall_ms(failure.wall_ms));
             }
@@ -388,6 +389,15 @@ pub(super) fn fill_in_wall_times(reply: &mut Reply) {
         | Reply::NodesPrepared { .. } => {}
         Reply::State { .. } | Reply::Done { .. } | Reply::Refused { .. } | Reply::Conflict | Reply::Failed { .. } => {}
     }
+}
+
+/// Returns `at 17:43 CET`, with the date if that is not today. The zone is named because the reader may be in another one.
+fn format_local_time(at_ms: u64, now_ms: u64, zone: &TimeZone) -> Option<String> {
+    let zoned = |ms: u64| {
+        Some(jiff::Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok()?.to_zoned_datetime(zone.clone()))
+    };
+    let (at, now) = (zoned(at_ms)?, zoned(now_ms)?);
+    Some(at.strftime(if at.date() == now.date() { "at %H:%M %Z" } else { "on %b %-d at %H:%M %Z" }).to_string())
 }
 
 /// Converts milliseconds on CLOCK_BOOTTIME, which the controller stores in wall-time fields, to milliseconds since the

@@ -9,10 +9,9 @@ mod worker;
 use anyhow::Context;
 use hearth_agents::readiness::owns_port;
 use hearth_agents::script::Scripts;
-use hearth_api::{GroupHealth, GroupReadiness, RunState, Status};
+use hearth_api::GroupReadiness;
 use hearth_config::Config;
-use hearth_types::{GroupId, NodeName};
-use std::collections::{BTreeMap, BTreeSet};
+use hearth_controller::RemoteGroups;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -23,29 +22,6 @@ struct TestInputs {
     scripts: Arc<Scripts>,
     /// The groups of other nodes, or `None` while this node is not a member.
     remote_groups: Option<RemoteGroups>,
-}
-
-/// The groups that belong to other nodes.
-#[derive(Clone, Default, PartialEq)]
-struct RemoteGroups {
-    /// The groups that are running, each with its owner.
-    running: BTreeMap<GroupId, NodeName>,
-    /// The groups that are stopping or starting. They cannot be tested, so their last results stand.
-    changing: BTreeSet<GroupId>,
-}
-
-impl RemoteGroups {
-    fn from_status(status: &Status) -> RemoteGroups {
-        let mut remote = RemoteGroups::default();
-        for group in status.groups.iter().filter(|group| group.node.as_ref() != Some(&status.local)) {
-            if let (RunState::Started, Some(owner)) = (&group.state, &group.node) {
-                remote.running.insert(group.id.as_str().into(), NodeName::new(owner));
-            } else if group.health == Some(GroupHealth::Changing) {
-                remote.changing.insert(group.id.as_str().into());
-            }
-        }
-        remote
-    }
 }
 
 type ResultSender = oneshot::Sender<Vec<GroupReadiness>>;
@@ -79,9 +55,8 @@ impl ReadinessTester {
             .send_modify(|inputs| (inputs.config, inputs.scripts) = (Arc::new(config.clone()), Arc::new(scripts)));
     }
 
-    /// Learns the groups of other nodes from the status of a member. `None` means that this node is not a member.
-    pub(crate) fn observe(&self, status: Option<&Status>) {
-        let remote = status.map(RemoteGroups::from_status);
+    /// Learns the groups of other nodes from a review. `None` means that this node is not a member.
+    pub(crate) fn observe(&self, remote: Option<RemoteGroups>) {
         self.inputs
             .send_if_modified(|inputs| std::mem::replace(&mut inputs.remote_groups, remote) != inputs.remote_groups);
     }
