@@ -43,6 +43,7 @@ const CONTROLLER_LAYERS: &[&[&str]] = &[
     &["effects", "background"],
     &["cluster"],
     &["context"],
+    &["outages"],
     &["alerts"],
     &["agreement"],
     &["requests"],

@@ -75,12 +75,8 @@ impl Simulator {
             Output::CancelFence(id) => _ = host.retrying_fences.remove(&(host.incarnation, id)),
             Output::Alert { id, alert, .. } => {
                 let incarnation = host.incarnation;
-                self.add_to_timeline(format!(
-                    "{} tells people: {}: {}",
-                    self.site.name(node),
-                    alert.name(),
-                    alert.text
-                ));
+                let line = format!("{} tells people: {}: {}", self.site.name(node), alert.name(), alert.text);
+                self.add_to_timeline(line);
                 self.schedule(ms(20), SimEvent::AlertDone { node, incarnation, id });
             }
             Output::ProbeAddresses { resources } => {
@@ -99,10 +95,9 @@ impl Simulator {
             Output::Plan { number, .. } => self.schedule_plan(node, number),
             Output::SaveOutages(history) => host.outage_history = history,
             Output::Review(review) => {
-                let (incarnation, report) = (host.incarnation, review.get().report.clone());
-                report
-                    .into_iter()
-                    .for_each(|report| self.schedule(ms(1), SimEvent::Reviewed { node, incarnation, report }));
+                if let (incarnation, Some(report)) = (host.incarnation, review.get().report.clone()) {
+                    self.schedule(ms(1), SimEvent::Reviewed { node, incarnation, report });
+                }
             }
             Output::Event(event) => self.handle_event(node, event),
             Output::Halt { .. } => {

@@ -72,7 +72,7 @@ impl ClusterState {
         };
 
         let message = outcome.map(|outcome| {
-            format!("it {}, and {outcome} until `hearth clear {word}`", found.describe_finding(), word = quote(&id))
+            format!("it {}, and {outcome} until `hearth clear {word}`", found.describe_finding(), word = quote(id))
         });
         self.overrides.duplicates.insert(id.clone(), found);
         message

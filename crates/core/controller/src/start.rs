@@ -182,6 +182,7 @@ pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
         node_changes: NodeListChanges::default(),
         installer: crate::admin::versions::VersionInstaller::default(),
         verifier: None,
+        outages: Default::default(),
         host: Default::default(),
         review: Default::default(),
         merger: crate::admin::merge::MergeState::default(),

@@ -130,7 +130,7 @@ impl Executor {
                     OnFail::Block => "Hearth will not try again (on-fail=block);",
                     _ => "Hearth will retry; if that does not help,",
                 };
-                report(&format!(". {retry} stop it yourself, then run `hearth clear {word}`", word = quote(&id)));
+                report(&format!(". {retry} stop it yourself, then run `hearth clear {word}`", word = quote(id)));
                 if !core::mem::replace(&mut resource.is_error_reported, true) || is_unreported {
                     self.outbox.push(id, op.applied_index, ReportKind::StopFailed { code, message });
                 }

@@ -178,7 +178,7 @@ impl Risk {
             Risk::Unready { .. } => "Fix the cause; `hearth drill --dry-run` repeats the tests.".into(),
             Risk::Untested { node } => format!("If this lasts, check whether a file system is hanging on {node}."),
             Risk::LastStartFailed { resource, .. } => {
-                format!("Fix the cause, then run `hearth clear {word}`.", word = quote(&resource))
+                format!("Fix the cause, then run `hearth clear {word}`.", word = quote(resource))
             }
             Risk::Unscored { node } => format!("Check the replication to {node}."),
             Risk::Constraints => format!("`hearth why {}` shows why each node is excluded.", quote(&group.id)),

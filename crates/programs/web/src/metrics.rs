@@ -227,7 +227,7 @@ fn write_counters(page: &mut MetricsWriter, status: &Status, counters: &Counters
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hearth_api::{GroupHealth, GroupView, Reply};
+    use hearth_api::{GroupView, Reply};
 
     fn status() -> Status {
         let text = include_str!("../../../../tests/cargo/cli/replies/healthy.json");

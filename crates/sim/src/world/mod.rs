@@ -275,7 +275,7 @@ impl Simulator {
         self.report_wall_clock(node);
         if self.site.layout.records_outages {
             let is_lost = self.site.mutant == Some(Mutant::ForgetsOutages);
-            let stored = Some(self.site.hosts[node].outage_history.clone()).filter(|_| !is_lost);
+            let stored = (!is_lost).then(|| self.site.hosts[node].outage_history.clone());
             self.feed_input(node, Input::OutageHistory(stored.unwrap_or_default()));
         }
         self.configure_third_machine_probes(node);

@@ -179,7 +179,7 @@ impl MoveRefusal {
         let help = match &self.help {
             MoveRemedy::IneligibleNodes(nodes) => move_remedy(cluster, nodes),
             MoveRemedy::ClearMove(group) => {
-                format!("`hearth clear {word}` ends that move; or move {group} itself", word = quote(&group))
+                format!("`hearth clear {word}` ends that move; or move {group} itself", word = quote(group))
             }
         };
         refused(self.reason.clone(), Some(&help), false)

@@ -50,7 +50,7 @@ pub(crate) fn resolve_move(
 
     let (label, group) = (cluster.config().group_label(&group.id), group.id.clone());
     let Some(current) = node_of(&group) else {
-        let help = format!("`hearth why {word}` shows the reason", word = quote(&label));
+        let help = format!("`hearth why {word}` shows the reason", word = quote(label));
         let cause =
             if state.is_in_transit(&group) { "is already stopping or moving" } else { "is not running on any node" };
         return Err(refused(format!("{label} {cause}"), Some(&help), false));

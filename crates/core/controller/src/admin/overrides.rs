@@ -162,7 +162,7 @@ pub(crate) fn resource_command(
             if names(true).is_empty() {
                 return nothing_to_do(&format!(
                     "{name} is not disabled; `hearth why {word}` explains its state",
-                    word = quote(&name)
+                    word = quote(name)
                 ));
             }
             let single = members.first().filter(|(_, spec)| !spec.is_cloned()).map(|(group, _)| group.id.clone());
@@ -181,7 +181,7 @@ pub(crate) fn resource_command(
             if ids.is_empty() {
                 return Err(refused(
                     format!("{name} is not running"),
-                    Some(&format!("`hearth why {word}` shows the reason", word = quote(&name))),
+                    Some(&format!("`hearth why {word}` shows the reason", word = quote(name))),
                     false,
                 ));
             }
@@ -203,7 +203,7 @@ fn check_restartable(cluster: &Cluster, state: &ClusterState, ids: &[ResourceId]
         let reason = format!("{id} has failed on {node}, and its `on_fail` response prevents a restart");
         return Err(refused(
             reason,
-            Some(&format!("fix the cause, then run `hearth clear {word}`", word = quote(&id))),
+            Some(&format!("fix the cause, then run `hearth clear {word}`", word = quote(id))),
             false,
         ));
     }
@@ -220,7 +220,7 @@ fn check_startable(
     let Some((group, first)) = members.first() else { return Ok(()) };
     let unit = group.configured_name();
     if cluster.rules().is_disabled(unit) {
-        let help = format!("run `hearth configure role {word} Started`", word = quote(&unit));
+        let help = format!("run `hearth configure role {word} Started`", word = quote(unit));
         return Err(refused(format!("{name} is stopped by resources.crm"), Some(&help), false));
     }
 
@@ -228,11 +228,7 @@ fn check_startable(
     match earlier.find(|member| state.overrides.disabled_by(member).is_some()).map(ResourceSpec::primitive) {
         Some(other) => {
             let reason = format!("{name} needs {other}, which is disabled");
-            Err(refused(
-                reason,
-                Some(&format!("first run `hearth resource start {word}`", word = quote(&other))),
-                false,
-            ))
+            Err(refused(reason, Some(&format!("first run `hearth resource start {word}`", word = quote(other))), false))
         }
         None => Ok(()),
     }

@@ -4,7 +4,6 @@
 //! next DC sends the alerts that its predecessor may have lost, because a duplicate is better than a missing alert. A
 //! node alerts by itself about facts that only it knows.
 
-pub(crate) mod conditions;
 pub(crate) mod triggers;
 
 use crate::alerts::triggers::alert_undecided_losses;

@@ -110,7 +110,7 @@ impl Cluster {
                     let duplicates = state.overrides.duplicates_of(&member.id, MultipleActive::Block)?;
                     let remedy = format!(
                         "run `hearth clear {word}`, which stops the instances that are not assigned",
-                        word = quote(&name)
+                        word = quote(name)
                     );
                     Some(UnmanagedReason {
                         cause: format!("{name} {}", duplicates.describe_finding()),

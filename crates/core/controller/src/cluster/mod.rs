@@ -32,6 +32,7 @@ pub(crate) mod shutdown;
 pub(crate) mod signs_of_life;
 pub(crate) mod storage_health;
 pub(crate) mod unmanaged;
+pub(crate) mod unreachable;
 pub(crate) mod wire_version;
 
 use crate::cluster::acknowledgements::LocalRevocation;

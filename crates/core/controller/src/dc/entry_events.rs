@@ -6,6 +6,7 @@ use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::dc::Dc;
 use crate::effects::Effects;
+use crate::outages::Outages;
 use crate::outages::incident::Incident;
 use hearth_api::EventAssignment;
 use hearth_cib::{
@@ -20,7 +21,13 @@ use std::collections::BTreeSet;
 
 impl Dc {
     /// Reports an entry that was applied or rejected, and updates the statistics that depend on it.
-    pub(crate) fn report_applied_entry(&mut self, cx: &mut Context<'_>, entry: &Entry, rejection: Option<Rejection>) {
+    pub(crate) fn report_applied_entry(
+        &mut self,
+        cx: &mut Context<'_>,
+        outages: &Outages,
+        entry: &Entry,
+        rejection: Option<Rejection>,
+    ) {
         if let Some(rejection) = rejection {
             // A repeated report or request is normal (R-LEDGER-9). Other rejections go to the timeline.
             use Rejection::{DuplicateRequest, ReportOrder, StaleAttributes};
@@ -32,14 +39,13 @@ impl Dc {
             return;
         }
 
-        cx.fx.outages.record_entry(cx.cluster, &cx.fx.alerts.history.last_owners, entry, cx.now);
-        report_entry(cx, entry, false);
+        report_entry(cx, outages, entry, false);
         self.count_flaps(cx, entry);
     }
 }
 
 /// Reports an entry. `is_edit` is true in the batch of a new configuration, whose assignments keep edited groups on their nodes.
-fn report_entry(cx: &mut Context<'_>, entry: &Entry, is_edit: bool) {
+fn report_entry(cx: &mut Context<'_>, outages: &Outages, entry: &Entry, is_edit: bool) {
     let (cluster, now) = (cx.cluster, cx.now);
     let stays = matches!(entry, Entry::Assign { group, node, .. } if is_edit || extends_running_group(cx, group, node));
     alert_applied_entry(&mut cx.fx.alerts, cluster, now, entry);
@@ -49,7 +55,7 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry, is_edit: bool) {
             [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }] => {
                 (Severity::Error, "node-lost", node.to_string(), format!("{node} is down: {reason}."))
             }
-            _ => return report_batch(cx, entries),
+            _ => return report_batch(cx, outages, entries),
         },
         Entry::Connectivity { node, unservable, pings } => {
             return report_connectivity(cx, node, unservable, *pings);
@@ -91,7 +97,7 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry, is_edit: bool) {
             (Severity::Info, "node-clean", node.to_string(), text)
         }
         Entry::Assign { group, node, reason } | Entry::Migrate { group, node, reason } => {
-            return report_assignment(cx.fx, now, (group, label(group), node), reason, (entry, stays));
+            return report_assignment(cx.fx, outages, now, (group, label(group), node), reason, (entry, stays));
         }
         Entry::Unassign { group, reason } => {
             let reason = hearth_scheduler::reason::render_reason(reason, |_| false);
@@ -132,9 +138,9 @@ fn report_entry(cx: &mut Context<'_>, entry: &Entry, is_edit: bool) {
     cx.note(severity, name, subject, text);
 }
 
-fn report_batch(cx: &mut Context<'_>, entries: &[Entry]) {
+fn report_batch(cx: &mut Context<'_>, outages: &Outages, entries: &[Entry]) {
     let is_edit = entries.iter().any(|entry| matches!(entry, Entry::Configure { .. }));
-    entries.iter().for_each(|entry| report_entry(cx, entry, is_edit));
+    entries.iter().for_each(|entry| report_entry(cx, outages, entry, is_edit));
 }
 
 fn report_readiness(cx: &mut Context<'_>, node: &NodeName, changes: &[AttributeChange]) {
@@ -223,13 +229,13 @@ fn report_connectivity(
     let text = match (unservable.first(), unservable.len()) {
         _ if *node == *cx.cluster.local() => return,
         (Some(first), 1) => {
-            format!("{node} reports that it cannot run {first}; see `hearth why {word}`.", word = quote(&first))
+            format!("{node} reports that it cannot run {first}; see `hearth why {word}`.", word = quote(first))
         }
         (Some(first), count) => {
             format!(
                 "{node} reports that it cannot run {first} and {} more; see `hearth why {word}`.",
                 count - 1,
-                word = quote(&first)
+                word = quote(first)
             )
         }
         (None, _) if reached < total => format!("{node} reaches {reached} of {total} ping nodes."),
@@ -315,6 +321,7 @@ fn extends_running_group(cx: &Context<'_>, group: &GroupId, node: &NodeName) -> 
 
 fn report_assignment(
     fx: &mut Effects,
+    outages: &Outages,
     now: Timestamp,
     (group, label, node): (&GroupId, &str, &NodeName),
     reason: &str,
@@ -327,7 +334,7 @@ fn report_assignment(
         _ => format!("{label} will run on {node}: {reason}."),
     };
     fx.events.note(now, Severity::Info, "group-assigned", group, text);
-    let after_fault = fx.outages.logged_incident(group).is_some_and(Incident::is_failover);
+    let after_fault = outages.logged_incident(group).is_some_and(Incident::is_failover);
     fx.events.attach_assignment(EventAssignment { node: node.to_string(), reason, after_fault });
 }
 

@@ -167,7 +167,7 @@ impl FlapDamping {
             format!(
                 "{resource} keeps failing on {node} ({count} after an automatic retry), so the delay before \
                  each retry is increasing. Fix the cause, then run `hearth clear {word}` to reset the delay.",
-                word = quote(&resource)
+                word = quote(resource)
             )
         };
         self.recurrences.iter().filter(is_still_failing).map(text).collect()

@@ -231,7 +231,7 @@ impl Dc {
                 let text = format!(
                     "The placement of {group} keeps changing, so further changes are delayed by up to a second. Look for a \
                      check or an attribute that flaps; `hearth why {word}` shows the latest reason.",
-                    word = quote(&group)
+                    word = quote(group)
                 );
                 fx.events.note(self.planning.input_at, Severity::Warning, "planning-throttled", group, text);
             }

@@ -1,8 +1,8 @@
 //! The state of undelivered alerts: the rate limit of each series, the alerts that another node should send, and the
 //! history that determines the next alert.
 
-use crate::alerts::conditions::ConditionTracker;
 use crate::effects::alert::Alert;
+use crate::effects::conditions::ConditionTracker;
 use crate::effects::totals::FailureTotals;
 use hearth_cib::{ClusterState, MemberState};
 use hearth_types::{AlertId, AssignmentId, GroupId, Incarnation, NodeName, OpAction, ResourceId, Timestamp};

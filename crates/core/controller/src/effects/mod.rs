@@ -3,13 +3,13 @@
 
 pub(crate) mod alert;
 pub(crate) mod alert_queue;
+pub(crate) mod conditions;
 pub(crate) mod event;
 pub(crate) mod event_log;
 pub(crate) mod totals;
 
 use crate::effects::alert_queue::Alerts;
 use crate::effects::event_log::EventLog;
-use crate::outages::Outages;
 use crate::{EventId, Output, Severity};
 use hearth_api::Reply;
 use hearth_types::Timestamp;
@@ -25,8 +25,6 @@ pub(crate) struct Effects {
     pub events: EventLog,
     /// The alerts for the operators.
     pub alerts: Alerts,
-    /// The record of each interruption.
-    pub outages: Outages,
     /// The persistent problems that have already been logged, so that each is logged only once.
     logged_problems: BTreeMap<String, EventId>,
     /// The outputs, in the order in which they must be carried out.
@@ -48,7 +46,6 @@ impl Effects {
         Effects {
             events: EventLog::default(),
             alerts,
-            outages: Outages::default(),
             logged_problems: BTreeMap::new(),
             out: Vec::new(),
             heartbeat_now: true,

@@ -130,7 +130,7 @@ impl Fencing {
         let reason = describe_stop_fence(cluster, state, node)?;
         Some(format!(
             "{reason}{progress}, unless you stop {id} there by hand and run `hearth clear {word}`",
-            word = quote(&id)
+            word = quote(id)
         ))
     }
 

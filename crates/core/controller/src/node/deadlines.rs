@@ -40,7 +40,7 @@ impl Node {
         earliest.add_evaluation(self.fx.alerts.next_deadline(self.cluster.last_wake_at()), TimerKind::Operation);
         earliest.add_evaluation(self.node_changes.next_deadline(&self.cluster), TimerKind::Operation);
         earliest.add_evaluation(self.verifier.map(|verifier| verifier.next_check_at), TimerKind::Operation);
-        earliest.add_evaluation(self.fx.outages.next_deadline(), TimerKind::Operation);
+        earliest.add_evaluation(self.outages.next_deadline(), TimerKind::Operation);
         earliest.add_evaluation(self.review_deadline(), TimerKind::Operation);
         earliest.add_evaluation(self.merger.next_deadline(), TimerKind::Operation);
         earliest.add_evaluation(shutdown_deadline(&self.cluster), TimerKind::Operation);

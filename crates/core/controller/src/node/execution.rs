@@ -260,7 +260,7 @@ impl Node {
                     && let Some(state) = self.cluster.cluster_state()
                 {
                     let group = state.model.resource(&request.resource.id).map(|(group, _)| &group.id);
-                    let incident = group.and_then(|group| self.fx.outages.logged_incident(group));
+                    let incident = group.and_then(|group| self.outages.logged_incident(group));
                     request.options.follows_fault |=
                         incident.is_some_and(|it| it.kind == crate::outages::incident::IncidentKind::Fault);
                 }

@@ -33,6 +33,7 @@ use crate::epoch::EpochState;
 use crate::fencing::Fencing;
 use crate::idle::{IdleState, has_unchanged_permissions, is_node_idle};
 use crate::lease::Lease;
+use crate::outages::Outages;
 use crate::report::view::ReportContext;
 use crate::requests::Requests;
 use crate::resources::Resources;
@@ -65,6 +66,7 @@ pub(crate) struct Node {
     pub verifier: Option<ChangeVerifier>,
     pub merger: MergeState,
     pub fx: Effects,
+    pub outages: Outages,
     /// The driver's latest report about the host.
     pub host: crate::HostFacts,
     pub review: observation::ReviewTimer,
@@ -89,6 +91,7 @@ impl Node {
             dc: &self.dc,
             node_changes: &self.node_changes,
             fx: &self.fx,
+            outages: &self.outages,
             host: &self.host,
         }
     }
@@ -238,7 +241,7 @@ impl Node {
             Input::CheckResult { name, result } => self.handle_check_result(now, &name, result),
             Input::HookFailed { program, text } => report_hook_failure(context!(self, now), &program, text),
             Input::Reviewed(report) => self.handle_review(now, report),
-            Input::OutageHistory(history) => fx.outages.load(history, cluster, now),
+            Input::OutageHistory(history) => self.outages.load(history, cluster, now),
             Input::Host(facts) => {
                 (self.host, self.review.is_outdated) = (facts, true);
                 self.requests.update_watchers();

@@ -1,8 +1,8 @@
 //! Keeps the outage records, and the review of the findings, up to date with what the node has just done.
 
 use crate::alerts::alert_locally;
-use crate::alerts::conditions::ConditionReport;
 use crate::alerts::triggers::alert_recovery;
+use crate::effects::conditions::ConditionReport;
 use crate::node::Node;
 use crate::outages::records::attribute_set;
 use crate::{AlertKind, Output};
@@ -34,7 +34,7 @@ impl Node {
             (self.view().is_current_member() && self.cluster.has_quorum(), self.resources.executor());
         let is_stopped =
             |id: &ResourceId| !matches!(executor.displayed_state(id), LocalState::Started | LocalState::Unknown);
-        for recovery in self.fx.outages.update(&self.cluster, now, is_current, is_stopped) {
+        for recovery in self.outages.update(&self.cluster, now, is_current, is_stopped) {
             alert_recovery(&mut self.fx.alerts, &self.cluster, now, recovery);
         }
     }
@@ -42,7 +42,7 @@ impl Node {
     /// Submits the outage records that are due to the cluster state.
     pub(super) fn publish_outages(&mut self, now: Timestamp) {
         let Some(state) = self.cluster.cluster_state() else { return };
-        for (group, value) in self.fx.outages.take_publications(&self.cluster, now) {
+        for (group, value) in self.outages.take_publications(&self.cluster, now) {
             self.resources.attributes_mut().set_attribute(state, now, attribute_set(), group.as_str(), value);
         }
     }
@@ -52,12 +52,12 @@ impl Node {
         let interval = if self.review.is_outdated {
             let groups = self.cluster.cluster_state().map_or(0, |state| state.model.groups.len());
             MIN_REVIEW_INTERVAL.max(REVIEW_INTERVAL_PER_GROUP * groups as u32)
-        } else if self.fx.alerts.conditions.is_waiting() || !self.fx.outages.is_current() {
+        } else if self.fx.alerts.conditions.is_waiting() || !self.outages.is_current() {
             POLL_INTERVAL
         } else {
             MAX_REVIEW_INTERVAL
         };
-        self.fx.outages.has_history().then(|| self.review.reviewed_at + interval)
+        self.outages.has_history().then(|| self.review.reviewed_at + interval)
     }
 
     /// Hands a review and the outage history to the driver, if they are due.
@@ -70,7 +70,7 @@ impl Node {
             self.fx.out.push(Output::Review(review));
         }
         if is_due || self.cluster.shutdown().is_some() {
-            self.fx.out.extend(self.fx.outages.take_unsaved(&self.cluster, now).map(Output::SaveOutages));
+            self.fx.out.extend(self.outages.take_unsaved(&self.cluster, now).map(Output::SaveOutages));
         }
     }
 
@@ -86,6 +86,6 @@ impl Node {
                 text,
             );
         }
-        self.fx.outages.set_demands(report.demands);
+        self.outages.set_demands(report.demands);
     }
 }

@@ -76,8 +76,9 @@ impl Node {
                     if rejection.is_none() {
                         self.merger.on_applied(&entry);
                         self.resources.remember_expired_start(&self.cluster, &entry);
+                        self.outages.record_entry(&self.cluster, &self.fx.alerts.history.last_owners, &entry, now);
                     }
-                    self.dc.report_applied_entry(context!(self, now), &entry, rejection);
+                    self.dc.report_applied_entry(context!(self, now), &self.outages, &entry, rejection);
                 }
                 LogOutput::EpochBegan { epoch, voters } => {
                     (changed, has_new_epoch) = (true, true);
@@ -92,12 +93,12 @@ impl Node {
 
         if let Some(state) = self.cluster.cluster_state().filter(|_| has_new_epoch) {
             self.fx.alerts.history.record_owners(state);
-            self.fx.outages.recheck_all(state);
+            self.outages.recheck_all(state);
         }
         if changed {
             self.track_outages(now);
             self.review.is_outdated = true;
-            if self.fx.outages.is_unsaved() {
+            if self.outages.is_unsaved() {
                 self.requests.update_watchers();
             }
             self.fx.state_changed = true;

@@ -272,7 +272,7 @@ fn diagnose(
             (IncidentKind::Fault, OutageCause::CannotWrite(name))
         } else if is_lost {
             // A node that is alive may be lost too, if it does not receive the heartbeats of the others.
-            let silence = Some(silence(cluster, node, now)).filter(|_| !has_present_daemon(cluster, state, node));
+            let silence = (!has_present_daemon(cluster, state, node)).then(|| silence(cluster, node, now));
             return (IncidentKind::Fault, OutageCause::Silent(name), silence.unwrap_or_default());
         } else if let Some(command) = find_command(state, group, node, decision.as_deref()) {
             (IncidentKind::Planned, command)

@@ -6,7 +6,7 @@ use super::history::GroupHistory;
 use super::incident::{Downtime, Incident, IncidentKind};
 use super::records::PUBLICATION_DELAY;
 use crate::cluster::Cluster;
-use crate::report::addressing::unreachable_finding;
+use crate::cluster::unreachable::unreachable_finding;
 use hearth_api::OutageCause;
 use hearth_cib::ClusterState;
 use hearth_scheduler::Demand;

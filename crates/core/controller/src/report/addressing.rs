@@ -1,14 +1,15 @@
 //! Reports on providers, probe ports and anycast addresses in the status. Their states are node attributes.
 
 use crate::cluster::Cluster;
+use crate::cluster::unreachable::unreachable_finding;
 use crate::report::findings::Findings;
 use crate::report::view::ReportContext;
 use crate::resources::addressing::AnycastStatus;
-use hearth_api::FindingSeverity::{self, Degraded, Failed, Info};
+use hearth_api::FindingSeverity::{Degraded, Failed, Info};
 use hearth_api::{AttributeView, FindingKind, GroupHealth, GroupView, RunState, Status, node_facts};
 use hearth_cib::ClusterState;
 use hearth_scheduler::ProviderStatus;
-use hearth_types::{GroupId, NodeFact, NodeName, ResourceSpec};
+use hearth_types::{NodeFact, NodeName};
 
 /// Returns the digest of this node's local settings, which it publishes as a node attribute. Returns `None` for a witness.
 pub(crate) fn local_settings(cluster: &Cluster, state: &ClusterState) -> Option<String> {
@@ -16,42 +17,6 @@ pub(crate) fn local_settings(cluster: &Cluster, state: &ClusterState) -> Option<
     hearth_config::local_settings_digest(cluster.config())
         .filter(|_| is_compared)
         .map(|digest| format!("{digest:016x}"))
-}
-
-/// Returns why clients cannot reach a group that is running on `node`, and how serious that is. `fact` looks up that node's facts.
-pub(crate) fn unreachable_finding<'a>(
-    cluster: &Cluster,
-    members: &[ResourceSpec],
-    (group, node): (&GroupId, &str),
-    fact: impl Fn(NodeFact<'_>) -> Option<&'a str>,
-) -> Option<(FindingSeverity, FindingKind)> {
-    let addressing = &cluster.config().addressing;
-    let mut ports = addressing.probes.iter().filter(|(_, id)| *id == group);
-    let closed = ports.find_map(|(&port, _)| {
-        let error = fact(NodeFact::ProbePort(port))?.to_owned();
-        Some((Failed, FindingKind::ProbePortClosed { port, node: node.to_string(), error }))
-    });
-    let mut providers = members.iter().filter_map(|member| addressing.providers.get(&member.id));
-    closed.or_else(|| {
-        providers.find_map(|provider| {
-            let ip = provider.address.ip;
-            let (reported, error) = fact(NodeFact::Provider(ip))
-                .and_then(ProviderStatus::decode)
-                .unwrap_or((ProviderStatus::Waiting, None));
-            let (node, is_overdue) = (node.to_string(), reported == ProviderStatus::Overdue);
-            let error = error
-                .filter(|error| !error.is_empty() && (is_overdue || reported == ProviderStatus::Waiting))
-                .map(str::to_owned);
-            match reported {
-                ProviderStatus::Here | ProviderStatus::Unknown => None,
-                ProviderStatus::Yielded => Some((Failed, FindingKind::AddressYielded { ip, node })),
-                _ => Some((
-                    if is_overdue || error.is_some() { Failed } else { Degraded },
-                    FindingKind::AwaitsProvider { ip, node, error, is_overdue },
-                )),
-            }
-        })
-    })
 }
 
 /// Marks each running group that clients cannot reach as starting or blocked, and returns the findings that its reason does not show.

@@ -456,7 +456,7 @@ fn add_manual_remedy(
             return format!(
                 "{id} {}; check its data, then run `hearth clear {word}`",
                 duplicates.describe_finding(),
-                word = quote(&id)
+                word = quote(id)
             );
         }
     }
@@ -497,7 +497,7 @@ fn add_manual_remedy(
 
     match (state, failed(OpAction::Stop, 1)) {
         (RunState::Blocked | RunState::Stopping | RunState::Stopped, Some((id, node))) => {
-            return format!("{text}. Stop {id} on {node} yourself, then run `hearth clear {word}`", word = quote(&id));
+            return format!("{text}. Stop {id} on {node} yourself, then run `hearth clear {word}`", word = quote(id));
         }
         (RunState::Failed | RunState::Stopped | RunState::Blocked, _) => {}
         _ => return text,
@@ -506,7 +506,7 @@ fn add_manual_remedy(
     {
         // The reason already has a remedy if the failure policy waits for an operator.
         Some(_) if awaits_operator => text,
-        Some((id, _)) => format!("{text}. Fix {id}, then run `hearth clear {word}`", word = quote(&id)),
+        Some((id, _)) => format!("{text}. Fix {id}, then run `hearth clear {word}`", word = quote(id)),
         None => text,
     }
 }

@@ -21,7 +21,7 @@ fn recency(outage: &Outage, now_ms: u64) -> (bool, Option<u64>) {
 impl ReportContext<'_> {
     /// Returns the status with everything that follows from the outage records.
     pub(super) fn with_history(&self, status: Status, now: Timestamp) -> Status {
-        let (outages, now_ms) = (&self.fx.outages, self.cluster.wall_ms(now).unwrap_or(0));
+        let (outages, now_ms) = (self.outages, self.cluster.wall_ms(now).unwrap_or(0));
         let ongoing = Vec::from_iter(status.groups.iter().map(|group| {
             let (id, node) =
                 (GroupId::from(&*group.id), group.node.as_ref().filter(|_| group.state == RunState::Started));

@@ -103,7 +103,7 @@ impl ReportContext<'_> {
             let is_enabled =
                 || group.state == RunState::Stopped && planned.contains(&id) && !self.has_fault(group, now);
             group.health = match group.health {
-                Some(GroupHealth::Ok) if self.fx.outages.crash_loop(&id, now).is_some() => Some(GroupHealth::Failed),
+                Some(GroupHealth::Ok) if self.outages.crash_loop(&id, now).is_some() => Some(GroupHealth::Failed),
                 Some(GroupHealth::Failed) if is_enabled() => Some(GroupHealth::Changing),
                 health => health,
             };
@@ -162,7 +162,7 @@ impl ReportContext<'_> {
             owner == self.cluster.local() && group.resources.iter().any(|id| id == report.resource.as_str())
         });
         let failure = failure.and_then(|report| Interruption::from_report(&report.resource, &report.kind));
-        self.fx.outages.has_fault(self.cluster, &id, owner, failure.unwrap_or(Interruption::Other), now)
+        self.outages.has_fault(self.cluster, &id, owner, failure.unwrap_or(Interruption::Other), now)
     }
 
     /// Returns the failures, newest first, with times on this node's own clock.

@@ -60,7 +60,7 @@ impl ReportContext<'_> {
         for (index, (group, view)) in state.model.groups.iter().zip(&status.groups).enumerate() {
             let members = members.split_off(..group.resources.len()).unwrap_or_default();
             if let Some((failures, cause)) =
-                self.fx.outages.crash_loop(&group.id, now).filter(|_| view.is_wanted() && !is_dead(view))
+                self.outages.crash_loop(&group.id, now).filter(|_| view.is_wanted() && !is_dead(view))
             {
                 let (id, group) = (view.id.clone(), view.label().to_owned());
                 list.add(Failed, FindingKind::CrashLoop { id, group, failures, cause: cause.to_owned() });

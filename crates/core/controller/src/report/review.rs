@@ -1,7 +1,7 @@
 //! Reviews the findings after each change, for the alerts about conditions and for the driver's readiness tests.
 
 use crate::Condition;
-use crate::alerts::conditions::{ConditionReport, ConditionState};
+use crate::effects::conditions::{ConditionReport, ConditionState};
 use crate::report::view::ReportContext;
 use hearth_api::{Finding, FindingKind, GroupDown, GroupHealth, GroupView, NodeState, RunState, Status};
 use hearth_scheduler::Demand;
@@ -49,7 +49,7 @@ impl ReportContext<'_> {
             .map(|(it, _)| (it.group, it.demand));
         let report =
             ConditionReport { states, is_reporting_node: is_reporting_node(&status), demands: limited.collect() };
-        let is_new = !report.states.is_empty() || !tracker.is_empty() || report.demands != *self.fx.outages.demands();
+        let is_new = !report.states.is_empty() || !tracker.is_empty() || report.demands != *self.outages.demands();
 
         let mut remote = RemoteGroups::default();
         for group in status.groups.iter().filter(|group| group.node.as_ref() != Some(&status.local)) {
@@ -80,7 +80,7 @@ impl ReportContext<'_> {
             (Some(FindingKind::GroupDown(down)), _) => down,
             (Some(crash_loop), _) => return Some(ConditionState::Confirmed(crash_loop.to_string())),
             _ if group.health == Some(GroupHealth::Spare) => return None,
-            _ if group.is_wanted() && self.fx.outages.may_relapse(&group.id.as_str().into(), now) => {
+            _ if group.is_wanted() && self.outages.may_relapse(&group.id.as_str().into(), now) => {
                 return Some(ConditionState::Unsettled);
             }
             (None, Some(node)) if group.is_wanted() => {
@@ -90,7 +90,7 @@ impl ReportContext<'_> {
         };
 
         // Maintenance keeps a new group from starting, but does not explain why a running one went down.
-        let has_run = self.fx.outages.has_run(&group.id.as_str().into());
+        let has_run = self.outages.has_run(&group.id.as_str().into());
         let is_wanted = || {
             status.group_members(group).all(|it| !it.disabled)
                 && status.nodes.iter().any(|node| node.state == NodeState::Active)

@@ -9,6 +9,7 @@ use crate::effects::Effects;
 use crate::epoch::EpochState;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
+use crate::outages::Outages;
 use crate::requests::Requests;
 use crate::resources::Resources;
 use hearth_cib::MemberState;
@@ -26,6 +27,7 @@ pub(crate) struct ReportContext<'a> {
     pub dc: &'a Dc,
     pub node_changes: &'a NodeListChanges,
     pub fx: &'a Effects,
+    pub outages: &'a Outages,
     pub host: &'a crate::HostFacts,
 }
 
@@ -60,7 +62,7 @@ impl ReportContext<'_> {
         let (cluster, agreement, requests) = (self.cluster.clone(), self.agreement.clone(), self.requests.clone());
         let (resources, lease, fencing) = (self.resources.clone(), self.lease.clone(), self.fencing.clone());
         let (epoch, dc, node_changes) = (self.epoch.clone(), self.dc.clone(), self.node_changes.clone());
-        let (fx, host) = (self.fx.clone(), self.host.clone());
+        let (fx, outages, host) = (self.fx.clone(), self.outages.clone(), self.host.clone());
         move || {
             read(ReportContext {
                 cluster: &cluster,
@@ -73,6 +75,7 @@ impl ReportContext<'_> {
                 dc: &dc,
                 node_changes: &node_changes,
                 fx: &fx,
+                outages: &outages,
                 host: &host,
             })
         }

@@ -115,7 +115,7 @@ impl GroupOutcomes {
                 reason: format!("{group} was not moved and stays on {node}: {}", obstacles.join("; ")),
                 help: Some(format!(
                     "it will move when a node can run it; `hearth clear {word}` cancels the move",
-                    word = quote(&group)
+                    word = quote(group)
                 )),
             })
         })
@@ -198,7 +198,7 @@ pub(crate) fn command_outcome(
         let text = format!("{group} was not moved: {reason}");
         return Some(Reply::Failed {
             reason: text,
-            help: Some(format!("see `hearth why {word}`", word = quote(&group))),
+            help: Some(format!("see `hearth why {word}`", word = quote(group))),
         });
     }
 

@@ -98,10 +98,7 @@ impl Planner<'_> {
 
     fn disabled_reason(&self, member: &ResourceSpec) -> Option<String> {
         let (operator, name) = (self.cluster_state.overrides.disabled_by(member)?, member.primitive());
-        Some(format!(
-            "{name} was disabled by {operator}; `hearth resource start {word}` starts it",
-            word = quote(&name)
-        ))
+        Some(format!("{name} was disabled by {operator}; `hearth resource start {word}` starts it", word = quote(name)))
     }
 
     /// Changes the group's member limit to match `extent`.
