@@ -2,7 +2,7 @@
 //! number of violations. If two builds print the same first hash, they make the same decisions. The second hash also
 //! changes when a serialised field changes.
 //!
-//! `cargo run -p hearth-sim --example traces [crm|sparse|cable|scripts|outages] FROM TO [NODES] > before`; the word selects
+//! `cargo run -p hearth-sim --example traces [crm|sparse|cable|scripts|outages|sick] FROM TO [NODES] > before`; the word selects
 //! another generator than that of ordinary haresources clusters.
 
 use hearth_sim::{crm, swarm};
@@ -21,6 +21,7 @@ fn main() {
                 "sparse" => swarm::draw_sparse(seed, nodes),
                 "cable" => swarm::draw_direct_cable(seed),
                 "outages" => swarm::draw_outages(seed),
+                "sick" => swarm::draw_sick_services(seed),
                 "scripts" => swarm::draw_odd_scripts(seed, nodes),
                 _ => swarm::draw_run(seed, nodes),
             };

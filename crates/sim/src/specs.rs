@@ -47,6 +47,11 @@ pub fn script(name: &str) -> ResourceSpec {
     }
 }
 
+/// Returns a check resource with the id `name`.
+pub fn check(name: &str) -> ResourceSpec {
+    ResourceSpec { agent: "check".into(), exclusive_objects: Default::default(), ..script(name) }
+}
+
 /// Returns a file system resource that is mounted at `directory`.
 pub fn filesystem(directory: &str) -> ResourceSpec {
     let device = format!("/dev/{}", directory.trim_start_matches('/'));

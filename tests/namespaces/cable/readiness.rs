@@ -1,8 +1,9 @@
 //! Tests that a broken backup node degrades the status, and that this prevents no failover.
 
-use crate::testbed::{ECHO_PORT, Testbed};
+use crate::testbed::{ECHO_PORT, Testbed, WEB_UDP_PORT, programs};
 use hearth_api::Status;
-use hearth_lab::{ConfigFiles, Direction, Net};
+use hearth_lab::{Cluster, ConfigFiles, Direction, Net};
+use std::time::Duration;
 
 /// A service that cannot start while `/run/broken` exists.
 const SERVICE: &str = "#!/bin/sh\ncase $1 in\nstart) [ ! -e /run/broken ] && touch /run/app ;;\nstop) rm -f /run/app ;;\n\
@@ -133,6 +134,88 @@ fn a_backup_that_does_not_reach_the_service_network_is_not_ready() {
     assert_command(&testbed, "drill --dry-run", 0, "its interface reaches the owner");
     testbed.cluster.lab.drop_packets("b", &[Net::Service], &[Direction::In, Direction::Out]).unwrap();
     assert_command(&testbed, "drill --dry-run", 1, "10.77.0.50 did not answer on eth0");
+}
+
+/// Harm: the owner is cut off, and the move that would end the outage is refused.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_group_can_be_moved_off_an_owner_that_is_cut_off() {
+    let testbed = start_pair("app", "");
+    testbed.cluster.lab.drop_packets("a", &[Net::Service], &[Direction::In, Direction::Out]).unwrap();
+    assert_command(&testbed, "drill --dry-run", 1, "10.77.0.50 did not answer on eth0");
+    wait_for_warning(&testbed, "b is not ready");
+    assert_command(&testbed, "move shop b", 0, "");
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_server_that_no_node_reaches_refuses_no_move() {
+    let testbed = start_pair("app ready::127.0.0.1:9", "");
+    wait_for_warning(&testbed, "b is not ready");
+    assert_command(&testbed, "move shop b", 0, "");
+}
+
+/// Harm: every check passes on the owner, whose firewall drops all clients.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_backup_reports_a_service_that_only_the_owner_reaches() {
+    let mut files = ConfigFiles {
+        haresources: "a name::shop 10.77.0.50/24/eth0 web check::10.77.0.50:80\n".into(),
+        ..ConfigFiles::default()
+    };
+    files.scripts.push(("web".into(), Cluster::service_script(&programs().helper, WEB_UDP_PORT, 80)));
+    let testbed = Testbed::new_pair(files, WEB_UDP_PORT).start_all();
+    assert_command(&testbed, "drill --dry-run", 0, "the owner answers on it");
+
+    let chain = "add table inet site; add chain inet site input { type filter hook input priority 0; }";
+    run_on(
+        &testbed,
+        "a",
+        &format!("nft '{chain}; add rule inet site input iif != lo tcp dport 80 reject with tcp reset'"),
+    );
+    assert_command(&testbed, "drill --dry-run", 1, "10.77.0.50:80 cannot be reached");
+    let status = wait_for_warning(&testbed, "its check passes on a, but fails from b");
+    assert_eq!((status.groups[0].node.as_deref(), status.is_node_ready("b")), (Some("a"), true));
+
+    run_on(&testbed, "a", "nft delete table inet site");
+    assert_command(&testbed, "drill --dry-run", 0, "the owner answers on it");
+    testbed.wait_for_status("a", "the end of the warning", |status| status.health == "ok");
+}
+
+/// Harm: a test blocks on a dead file server, so its last success stands for ever.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_test_that_hangs_fails_until_its_file_system_has_returned() {
+    let testbed = start_pair("app ready::/mnt/ha.d/resource.d/configtest", "");
+    run_on(&testbed, "b", "mkdir /run/tools; cp /mnt/ha.d/resource.d/configtest /run/tools/test");
+    run_on(&testbed, "b", "ln -sf /run/tools/test /mnt/ha.d/resource.d/configtest");
+    // No server answers on this descriptor.
+    let mount = "exec 5<>/dev/fuse; mount -i -t fuse -o fd=5,rootmode=40000,user_id=0,group_id=0 dead /run/tools";
+    run_on(&testbed, "b", &format!("{mount}; sleep 600 </dev/null >/dev/null 2>&1 & echo $! >/run/server"));
+    let is_hung = |status: &Status| status.summary.contains("configtest has not ended within");
+    testbed.cluster.wait_for_status("a", Duration::from_secs(90), "the failed test", is_hung).unwrap();
+
+    run_on(&testbed, "b", "kill $(cat /run/server); umount -l /run/tools");
+    testbed
+        .cluster
+        .wait_for_status("a", Duration::from_secs(60), "the repair", |status| status.health == "ok")
+        .unwrap();
+}
+
+/// Harm: the start of the check uses up its minute before the group moves.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_restart_that_does_not_help_moves_the_group_to_a_ready_node() {
+    let testbed = start_pair("app check::/mnt/ha.d/resource.d/configtest", "monitor 200ms check\n");
+    run_on(&testbed, "a", "touch /run/typo");
+    let is_moved =
+        |status: &Status| status.groups[0].node.as_deref() == Some("b") && status.groups[0].state == "started";
+    let status = testbed.wait_for_status("b", "the move", is_moved);
+    assert!(
+        status.groups[0].reason.contains("a still failed its check after a restart"),
+        "{}",
+        status.groups[0].reason
+    );
 }
 
 #[test]

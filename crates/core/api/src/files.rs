@@ -196,6 +196,8 @@ pub enum FileOperation {
     TestReadiness,
     /// Asks whether a service of this group is listening on this TCP port. Answered by [`FileResult::OwnsPort`].
     OwnsPort(String, u16),
+    /// Runs the network check or test of this group that has this name. Answered by [`FileResult::CheckPassed`].
+    RunCheck(String, String),
 }
 
 /// One step of a key rotation. Each must be complete on all nodes before the next begins (R-WIRE-3).
@@ -248,6 +250,8 @@ pub enum FileResult {
     Readiness(Vec<crate::GroupReadiness>),
     /// Whether the group is listening on the port.
     OwnsPort(bool),
+    /// Whether the check has passed.
+    CheckPassed(bool),
     /// The keys of the node.
     Keys {
         /// The key numbers in authkeys.

@@ -64,7 +64,9 @@ impl GroupReadiness {
 impl Status {
     /// Returns false if a readiness test is failing on a node, or if the last start of a resource there has failed.
     pub fn is_node_ready(&self, name: &str) -> bool {
-        !self.node_facts(name).any(|(fact, _)| matches!(fact, NodeFact::Unready(_) | NodeFact::StartFailed(_)))
+        !self
+            .node_facts(name)
+            .any(|(fact, _)| fact.unready_group().is_some() || matches!(fact, NodeFact::StartFailed(_)))
     }
 
     /// Returns the facts that a node has published, each with its value.

@@ -42,6 +42,7 @@ mod model;
 mod nodes;
 mod overrides;
 mod placement;
+mod readiness;
 mod rejection;
 mod report;
 mod request;

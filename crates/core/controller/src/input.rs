@@ -277,8 +277,8 @@ pub enum Input {
         /// The result of the node check. An error holds the reason for the failure.
         result: Result<(), String>,
     },
-    /// The groups whose readiness tests are failing on this node, each with the reason.
-    Readiness(std::collections::BTreeMap<hearth_types::GroupId, String>),
+    /// The groups whose readiness tests are failing on this node.
+    Readiness(crate::FailedTests),
     /// The start of a `check::` is waiting for its service, or has ended.
     StartWaiting {
         /// The check.

@@ -68,4 +68,5 @@ pub use report::host::HostFacts;
 pub use report::review::{RemoteGroups, Review};
 pub use resources::addressing::{AddressDuties, AddressReport, AddressRole, ProviderState};
 pub use resources::hooks::{HookNotification, HookState};
+pub use resources::readiness::FailedTests;
 pub use start::{Start, StartError, TimerKind};

@@ -80,6 +80,8 @@ pub struct Executor {
     pub(crate) open_failures: BTreeMap<ResourceId, UnclearedFailure>,
     /// The errors of the running resources whose last monitor found their script broken.
     pub(crate) script_errors: BTreeMap<ResourceId, String>,
+    /// The checks that have not passed in time since their last restart.
+    pub(crate) overdue_checks: BTreeSet<ResourceId>,
     pub(crate) last_op_id: u64,
     /// The assignments that previous daemons on this node have released, and the epoch that they belong to. They are
     /// valid in that epoch and its descendants (R-TAKE-1).
@@ -142,6 +144,7 @@ impl Executor {
             inherited_failures: BTreeMap::new(),
             open_failures: BTreeMap::new(),
             script_errors: BTreeMap::new(),
+            overdue_checks: BTreeSet::new(),
             last_op_id: 0,
             inherited_released_assignments: None,
             next_deadline: None,
@@ -260,6 +263,7 @@ impl Executor {
             }
             ExecutorInput::OpFinished(result) => {
                 let check = self.check_monitored_by(result.id);
+                self.record_check_start(&result);
                 self.on_operation_finished(now, result, out);
                 check.iter().for_each(|check| self.restart_checked_services(check));
             }

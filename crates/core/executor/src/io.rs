@@ -121,6 +121,9 @@ pub struct StartedResource {
     /// The actions that the resource's stop waits for. They still apply if a change removes the resource at either end.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stop_edges: Vec<Edge>,
+    /// For a check that has passed within a second of its last start, the milliseconds that it needed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub passed_after_ms: Option<u32>,
 }
 
 /// A resource failure that an operator must clear (`on_fail block` or `stop`). It is saved so that it survives a daemon
@@ -298,6 +301,8 @@ pub enum ResourceEventKind {
     ReloadFailed,
     /// A start or stop has outlasted its timeout, and is still in progress.
     Delayed,
+    /// A check has not passed as soon after a restart as it did before.
+    CheckOverdue,
 }
 
 /// An event for the timeline.

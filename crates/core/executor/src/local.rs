@@ -158,6 +158,12 @@ pub(crate) struct LocalResource {
     /// See [`crate::StartedResource::former_dependents`].
     pub former_dependents: Vec<ResourceId>,
     pub presumption: Presumption,
+    /// See [`crate::StartedResource::passed_after_ms`].
+    pub passed_after_ms: Option<u32>,
+    /// True for a check that has not been started since a member of its group failed.
+    pub follows_failure: bool,
+    /// For a check that is starting after a failure, the time from which the restart counts as not having helped.
+    pub repair_due_at: Option<Timestamp>,
 }
 
 impl LocalResource {
@@ -206,6 +212,9 @@ impl LocalResource {
             ends_with_instance: false,
             unexpected_instance: None,
             presumption: Presumption::None,
+            passed_after_ms: None,
+            follows_failure: false,
+            repair_due_at: None,
         }
     }
 

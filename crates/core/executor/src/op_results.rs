@@ -73,6 +73,7 @@ impl Executor {
             }
             OpAction::Monitor => {
                 self.on_monitor_finished(now, &id, &op, result.outcome.clone(), out);
+                self.begin_repair(&id);
                 self.fail_instance_of_role(&id, op.action, &result.outcome);
             }
             OpAction::Reload => self.on_reload_finished(now, &id, &op, &result, out),
@@ -117,7 +118,9 @@ impl Executor {
             return self.on_recurring_probe_finished(now, id, &outcome, is_assigned, out);
         }
 
-        let adoptable = self.adoptable_resources.remove(id).map(|started| started.spec);
+        let adoptable = self.adoptable_resources.remove(id);
+        let passed_after_ms = adoptable.as_ref().and_then(|started| started.passed_after_ms);
+        let adoptable = adoptable.map(|started| started.spec);
         let is_added_instance = self.is_added_instance(id);
         let in_maintenance = self.is_in_maintenance(id) || self.is_only_monitored(id);
         let Some(resource) = self.resources.get_mut(id) else { return };
@@ -129,6 +132,7 @@ impl Executor {
                 let is_unchanged = is_same_definition(&running, &resource.spec);
                 resource.started_spec = Some(if is_unchanged { resource.spec.clone() } else { running });
                 resource.state = ResourcePhase::Running;
+                resource.passed_after_ms = passed_after_ms;
                 resource.ownership.adopt();
                 resource.monitor_at = resource.first_monitor_at(id, now);
                 resource.announce_at = resource.is_address().then_some(now);
@@ -400,6 +404,7 @@ impl Executor {
             OpOutcome::Cancelled => return,
             OpOutcome::NotRunning => (None, "it is not running".to_string()),
             OpOutcome::Failed { code, message } => (code, message),
+            OpOutcome::TimedOut { message } if resource.spec.is_check() => (None, message),
             OpOutcome::TimedOut { message } => (None, timeout_message(&message)),
         };
 

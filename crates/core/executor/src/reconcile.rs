@@ -56,6 +56,7 @@ impl Executor {
         let ids = evaluation.ids();
         for id in &ids {
             self.detect_delay(now, id, out);
+            self.detect_overdue_check(now, id, out);
             self.cancel_obsolete_operation(id, &evaluation, out);
         }
 
@@ -229,6 +230,7 @@ impl Executor {
             return false;
         }
 
+        self.expect_repair(now, id);
         if let Some(resource) = self.resources.get_mut(id) {
             resource.withholds_start_report = skips_dependent;
             if is_repair {
@@ -404,6 +406,7 @@ impl Executor {
         let stopping = self.resources.get(id).filter(|_| action == OpAction::Stop);
         let is_urgent = stopping.is_some_and(|resource| self.is_stop_urgent(resource));
         let follows_fault = stopping.is_some_and(|resource| self.is_stop_due_to_local_fault(resource));
+        let times_out_early = action == OpAction::Monitor && self.may_time_out_early(id);
 
         if let Some(resource) = self.resources.get_mut(id) {
             let settings = resource.operation_settings(action);
@@ -418,6 +421,7 @@ impl Executor {
                 presumes_running: action == OpAction::Probe && resource.presumption == Presumption::Running,
                 is_urgent,
                 follows_fault,
+                times_out_early,
             };
             // The next input evaluates the effect on other resources.
             self.index.mark_dirty(id);
@@ -459,6 +463,7 @@ impl Executor {
             ),
             (self.awaits_revision(resource).then_some(self.revision_ends_at), ExecutorTimer::Retry),
             (resource.op.as_ref().and_then(|op| op.delay?.delayed_at), ExecutorTimer::Retry),
+            (resource.repair_due_at, ExecutorTimer::Retry),
             (resource.announce_at.filter(|_| is_running), ExecutorTimer::Announce),
         ];
         let due = times.into_iter().filter_map(|(at, kind)| at.filter(|at| *at > self.now).map(|at| (at, kind)));

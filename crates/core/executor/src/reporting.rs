@@ -324,6 +324,7 @@ fn to_started_resource(resource: &LocalResource, graph: &Graph) -> Option<Starte
         spec,
         group: Some(resource.group.clone()),
         position: resource.position,
+        passed_after_ms: resource.passed_after_ms,
         former_predecessor: resource.former_predecessor.clone(),
         former_dependents: resource.former_dependents.clone(),
     })

@@ -227,6 +227,7 @@ impl ResourceHarness {
                     former_predecessor: None,
                     former_dependents: Vec::new(),
                     stop_edges: Vec::new(),
+                    passed_after_ms: None,
                 }],
             });
         }

@@ -30,7 +30,7 @@ use hearth_types::{GroupId, GroupSpec, NodeName};
 
 pub use change::groups_stranded_by;
 pub use preview::HealthyPreview;
-pub use readiness::{Watchdog, cannot_fence_value, readiness_risk};
+pub use readiness::{Watchdog, cannot_fence_value, move_objection, readiness_risk};
 pub use risk::Risk;
 pub use summary::{describe_choice, protection_summary, status_summary};
 pub use takeover::{releases_data_unfenced, takeover_policy};
@@ -111,7 +111,7 @@ pub fn groups_stranded_without<'a>(
     let stranded = |(group, destination): (&'a GroupSpec, Destination)| {
         let is_owner = state.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *node);
         let successor = destination.node.as_ref().filter(|_| is_owner);
-        if let Some(risk @ Risk::Unready { .. }) = successor.and_then(|other| readiness_risk(state, group, other)) {
+        if let Some(risk) = successor.and_then(|other| move_objection(state, group, node, other)) {
             return Some((group, risk.reason(node)));
         }
         match destination.blocker.filter(|_| is_owner && !group.is_instance() && destination.members == 0)? {

@@ -33,6 +33,16 @@ pub(crate) fn failing_device<'a>(state: &'a ClusterState, fencer: &NodeName, tar
     targets.split(' ').any(|name| name == "*" || name == target.as_str()).then_some(device)
 }
 
+/// Returns why a planned move should not send a group from its `owner` to `node`. A test counts only if it blames `node` alone, and
+/// never while the group may be serving no client, because the move may end that outage.
+pub fn move_objection(state: &ClusterState, group: &GroupSpec, owner: &NodeName, node: &NodeName) -> Option<Risk> {
+    let id = group.id.as_str();
+    let reason = state.fact(node, NodeFact::Unready(id))?;
+    let is_served = state.overrides.enabled_members(group).iter().all(|member| state.is_started(&member.id, owner))
+        && state.node_order.iter().all(|other| state.fact(other, NodeFact::Unreachable(id)).is_none());
+    is_served.then(|| Risk::Unready { node: node.clone(), reason: reason.into() })
+}
+
 /// Returns why a group might not start on a node, although the planner would try.
 pub fn readiness_risk(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> Option<Risk> {
     if state.attributes.is_empty() {
@@ -41,7 +51,7 @@ pub fn readiness_risk(state: &ClusterState, group: &GroupSpec, node: &NodeName) 
     if state.fact(node, NodeFact::NoReserve).is_some() {
         return Some(Risk::NoReserve { node: node.clone() });
     }
-    if let Some(reason) = state.fact(node, NodeFact::Unready(group.id.as_str())) {
+    if let Some(reason) = state.failed_test(node, group) {
         return Some(Risk::Unready { node: node.clone(), reason: reason.into() });
     }
     let failed_start = state.overrides.enabled_members(group).iter().find_map(|member| {

@@ -9,7 +9,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use hearth_cib::{ClusterState, PlacementKind, RequestedPlacement};
 use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck, NodePriority};
-use hearth_types::{AutoFailback, GroupSpec, Index, NodeName};
+use hearth_types::{AutoFailback, GroupSpec, Index, NodeFact, NodeName, ResourceSpec};
 
 /// The suitability of a node, apart from its score. A greater tier is better, and each field outweighs the later ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,8 +21,12 @@ pub(crate) struct NodeTier {
     is_not_quarantined: bool,
     /// The number of ping nodes that the node reaches (R-MEM-9).
     reachable_pings: u16,
+    /// False if a restart has not repaired the group on this node, or on another one that this node is not ready to replace (R-TAKE-23).
+    may_serve: bool,
     /// The log index of the newest operator move that allows this node.
     operator_move: Option<Index>,
+    /// False if a readiness test is failing on a node that neither has the group nor was named in a request.
+    is_ready: bool,
     /// The priority of the node with its weights, or 0 for a group without `priority::`.
     priority: u8,
     /// The number of `prefers::` checks that pass, or 0 for a group with `priority::`.
@@ -43,6 +47,8 @@ pub(crate) enum TierDeficit {
         reached: u16,
         best: u16,
     },
+    Unrepaired,
+    Unready,
     /// The requested placement with this index allows only the other node.
     Request(Index),
     Priority {
@@ -76,8 +82,12 @@ impl NodeTier {
             Some(TierDeficit::Quarantined)
         } else if self.reachable_pings != other.reachable_pings {
             Some(TierDeficit::Pings { reached: self.reachable_pings, best: other.reachable_pings })
+        } else if self.may_serve != other.may_serve {
+            Some(TierDeficit::Unrepaired)
         } else if self.operator_move != other.operator_move {
             other.operator_move.map(TierDeficit::Request)
+        } else if self.is_ready != other.is_ready {
+            Some(TierDeficit::Unready)
         } else if self.priority != other.priority {
             Some(TierDeficit::Priority { own: self.priority, best: other.priority })
         } else if self.passed_checks != other.passed_checks {
@@ -105,6 +115,15 @@ pub(crate) fn may_tiers_differ<'n>(
         || !view.blocked_ports.is_empty()
         || !view.model.graph.checks().is_empty()
         || view.model.graph.failback_delay().is_some()
+        || tier_facts(state).next().is_some()
+}
+
+/// Returns the facts on which tiers depend, each with its node.
+pub(crate) fn tier_facts(state: &ClusterState) -> impl Iterator<Item = (&NodeName, NodeFact<'_>)> {
+    let names =
+        |node| state.attributes.transient_names(node).filter_map(move |name| Some((node, NodeFact::parse(name)?)));
+    let facts = state.node_order.iter().flat_map(names);
+    facts.filter(|(_, fact)| fact.unready_group().is_some() || matches!(fact, NodeFact::Unrepaired(_)))
 }
 
 fn reachable_ping_count(state: &ClusterState, node: &NodeName) -> u16 {
@@ -119,6 +138,8 @@ pub(crate) struct Eligibility<'a> {
     /// The nodes that have the groups and can keep them.
     owners: &'a [&'a NodeName],
     requests: Vec<&'a RequestedPlacement>,
+    /// True if a restart has not repaired one of the groups on some node, and none of them needs patience.
+    is_unrepaired: bool,
 }
 
 impl<'a> Eligibility<'a> {
@@ -129,7 +150,10 @@ impl<'a> Eligibility<'a> {
         owners: &'a [&'a NodeName],
     ) -> Eligibility<'a> {
         let requests = groups.iter().filter_map(|group| state.placements.get(&group.id)).collect();
-        Eligibility { cluster_state: state, view, groups, owners, requests }
+        let is_unrepaired =
+            groups.iter().any(|group| state.node_order.iter().any(|node| state.is_unrepaired(node, group)))
+                && !groups.iter().flat_map(|group| &group.resources).any(ResourceSpec::needs_patience);
+        Eligibility { cluster_state: state, view, groups, owners, requests, is_unrepaired }
     }
 
     /// Returns the tier of a node.
@@ -190,7 +214,8 @@ impl<'a> Eligibility<'a> {
     /// equal to the owner, so the group stays.
     fn priority_against_owner(&self, (node, tier): (&NodeName, NodeTier), owner: &NodeName) -> u8 {
         let owner_tier = self.unconditional_tier(owner);
-        let higher_criteria = |tier: NodeTier| (tier.is_not_quarantined, tier.reachable_pings, tier.operator_move);
+        let higher_criteria =
+            |tier: NodeTier| (tier.is_not_quarantined, tier.reachable_pings, tier.may_serve, tier.operator_move);
         let may_preempt = self.preempts(node) && !self.is_port_blocked(node) && !self.is_failback_delayed(node);
         match may_preempt || higher_criteria(tier) != higher_criteria(owner_tier) {
             true => tier.priority,
@@ -212,8 +237,16 @@ impl<'a> Eligibility<'a> {
             Some(nodes) => (nodes.get(node).map_or(0, |priority| priority.effective(passes)), 0),
             None => (0, results.filter(|(_, passes)| *passes).count()),
         };
+        let (state, groups) = (self.cluster_state, || self.groups.iter());
+        let may_serve = |group: &&GroupSpec| {
+            if is_owner { !state.is_unrepaired(node, group) } else { state.is_ready_backup(node, group) }
+        };
         NodeTier {
-            reachable_pings: reachable_ping_count(self.cluster_state, node),
+            reachable_pings: reachable_ping_count(state, node),
+            may_serve: !self.is_unrepaired || groups().all(may_serve),
+            is_ready: is_owner
+                || groups().all(|group| state.failed_test(node, group).is_none())
+                || matching_requests().any(|request| request.to.is_some()),
             data_return: newest_request(PlacementKind::DataReturn),
             operator_move: newest_request(PlacementKind::Move),
             priority,

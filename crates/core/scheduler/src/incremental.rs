@@ -1,6 +1,7 @@
 //! Caches the inputs of a plan, so that the cost of the next plan depends on what has changed and not on the size of
 //! the cluster.
 
+use crate::eligible::tier_facts;
 use crate::management::is_in_maintenance;
 use crate::steps::Planner;
 use crate::targets::facts::awaits_fence;
@@ -98,7 +99,9 @@ impl IncrementalPlanner {
         let is_broken = |state: &ClusterState, group| state.broken_script(group).is_some();
         let scripts_changed = || state.assignments.keys().any(|id| is_broken(state, id) != is_broken(previous, id));
         if state.attributes != previous.attributes
-            && (scripts_changed() || crate::provider::have_provider_reports_changed(state, previous))
+            && (scripts_changed()
+                || !tier_facts(state).eq(tier_facts(previous))
+                || crate::provider::have_provider_reports_changed(state, previous))
         {
             return None;
         }

@@ -2,7 +2,6 @@
 
 use crate::diagram::cluster_diagram;
 use crate::html::{Html, tone_class};
-use hearth_api::NodeFact;
 use hearth_api::{NodeState, NodeView, RunState, Status};
 use hearth_display::Tone;
 use hearth_display::clock::format_duration_ms;
@@ -44,7 +43,7 @@ fn node_card(status: &Status, node: &NodeView) -> Html {
         html.raw("<p class=note>").text(reason).raw("</p>");
     }
 
-    for (_, reason) in status.node_facts(&node.name).filter(|(fact, _)| matches!(fact, NodeFact::Unready(_))) {
+    for (_, reason) in status.node_facts(&node.name).filter(|(fact, _)| fact.unready_group().is_some()) {
         html.raw("<p class=note>").text(reason).raw("</p>");
     }
 

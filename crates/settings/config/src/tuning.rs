@@ -164,16 +164,16 @@ pub(crate) fn apply_tunings(
     timeouts
 }
 
-/// Returns the starts and stops that have a timeout in resources.crm, or whose action has one in ha.cf (`shared`).
+/// Returns the starts, stops and monitors of checks that have a timeout in resources.crm, or whose action has one in ha.cf (`shared`).
 pub(crate) fn shared_and_crm_timeouts(
     resources: &hearth_types::ResourceModel,
     graph: &crate::Graph,
     shared: &[OpAction],
 ) -> Vec<(ResourceId, OpAction)> {
     let all = resources.resources().flat_map(|(_, spec)| [(spec, OpAction::Start), (spec, OpAction::Stop)]);
-    let configured = all.filter(|(spec, action)| {
-        let operation = graph.operations(spec).and_then(|operations| operations.get(*action));
-        shared.contains(action) || operation.is_some_and(|operation| operation.timeout.is_some())
+    let checks = resources.resources().filter(|(_, spec)| spec.is_check()).map(|(_, spec)| (spec, OpAction::Monitor));
+    let configured = all.chain(checks).filter(|(spec, action)| {
+        shared.contains(action) || graph.operations(spec).is_some_and(|operations| operations.has_timeout(*action))
     });
     configured.map(|(spec, action)| (spec.id.clone(), action)).collect()
 }

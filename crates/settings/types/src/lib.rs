@@ -45,7 +45,7 @@ pub use instance::arguments::{CloneOptions, NotifyList, meta_variable};
 pub use node::{LinkId, NodeIdentity, NodeName};
 pub use node_fact::NodeFact;
 pub use op::{OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpResult};
-pub use readiness::{Readiness, ReadinessError};
+pub use readiness::{Readiness, ReadinessError, TestFault};
 pub use resource::mount::MountPolicy;
 pub use resource::{
     AgentClass, AutoFailback, GroupId, GroupSpec, OnStopFail, OpTimeouts, ResourceId, ResourceKind, ResourceModel,

@@ -9,6 +9,12 @@ use core::net::IpAddr;
 pub enum NodeFact<'a> {
     /// A readiness test of this group is failing. The value is the reason.
     Unready(&'a str),
+    /// A readiness test of this group is failing, and the fault may lie with the network or its other end. The value is the reason.
+    PathFails(&'a str),
+    /// A check of this group fails from this node, although it passes on the owner. The value is the reason.
+    Unreachable(&'a str),
+    /// A restart on this node has not made this check pass again. The value is `yes`.
+    Unrepaired(&'a str),
     /// The node has joined, and has not finished its first round of readiness tests.
     Untested,
     /// The last start of this resource has failed. The value is the reason. The attribute outlasts a restart.
@@ -70,6 +76,9 @@ impl<'a> NodeFact<'a> {
     pub fn parse(name: &'a str) -> Option<NodeFact<'a>> {
         Some(match name.split_once("::") {
             Some(("unready", group)) => NodeFact::Unready(group),
+            Some(("path-fails", group)) => NodeFact::PathFails(group),
+            Some(("unreachable", group)) => NodeFact::Unreachable(group),
+            Some(("unrepaired", check)) => NodeFact::Unrepaired(check),
             Some(("start-failed", resource)) => NodeFact::StartFailed(resource),
             Some(("start-blocked", group)) => NodeFact::StartBlocked(group),
             Some(("delayed", group)) => NodeFact::Delayed(group),
@@ -81,10 +90,18 @@ impl<'a> NodeFact<'a> {
         })
     }
 
+    /// Returns the group that might not start on the node, if the fact is a failed readiness test.
+    pub fn unready_group(self) -> Option<&'a str> {
+        if let NodeFact::Unready(group) | NodeFact::PathFails(group) = self { Some(group) } else { None }
+    }
+
     /// Returns the name of the attribute.
     pub fn name(self) -> Cow<'static, str> {
         Cow::Owned(match self {
             NodeFact::Unready(group) => format!("unready::{group}"),
+            NodeFact::PathFails(group) => format!("path-fails::{group}"),
+            NodeFact::Unreachable(group) => format!("unreachable::{group}"),
+            NodeFact::Unrepaired(check) => format!("unrepaired::{check}"),
             NodeFact::StartFailed(resource) => format!("start-failed::{resource}"),
             NodeFact::StartBlocked(group) => format!("start-blocked::{group}"),
             NodeFact::Delayed(group) => format!("delayed::{group}"),
@@ -106,7 +123,8 @@ mod tests {
     fn stored_names_are_read_and_written_unchanged() {
         let stored = "unready::a::b readiness-unknown start-failed::db start-blocked::web delayed::web broken-script::web \
             cannot-fence cannot-lock-disk no-carrier link-settling quarantines local-settings reloading fence-turn \
-            assigned::2001:db8::1 probe::8080 anycast::192.0.2.1 unusable-files no-reserve disabled-at-boot";
+            assigned::2001:db8::1 probe::8080 anycast::192.0.2.1 unusable-files no-reserve disabled-at-boot \
+            path-fails::web unreachable::web unrepaired::check::web:80";
         for name in stored.split(' ') {
             assert_eq!(NodeFact::parse(name).map(NodeFact::name).as_deref(), Some(name));
         }

@@ -114,9 +114,10 @@ pub struct OpOptions {
     pub is_urgent: bool,
     /// For [`OpAction::Stop`]: true if a fault has caused the stop, so that it may outlast its timeout only while it makes progress.
     pub follows_fault: bool,
+    /// For the monitor of a check: true if a server that is much slower than usual counts as hung before the default timeout.
+    /// Only then is the outcome [`OpOutcome::TimedOut`].
+    pub times_out_early: bool,
 }
-
-impl OpOptions {}
 
 /// The outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

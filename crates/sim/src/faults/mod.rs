@@ -9,6 +9,7 @@ pub(crate) mod odd_scripts;
 pub(crate) mod outages;
 pub(crate) mod rare;
 pub(crate) mod restores;
+pub(crate) mod sick_services;
 pub(crate) mod sparse;
 pub(crate) mod stuck;
 pub(crate) mod timers;

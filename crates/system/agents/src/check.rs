@@ -15,16 +15,20 @@ use anyhow::{Context, Result, anyhow, bail};
 use hearth_net::Link;
 use hearth_types::resource::check::{HealthCheck, Server};
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceId};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 
-/// The longest time for a single attempt, regardless of the operation's timeout.
+/// The time for a single attempt, unless the check has its own `timeout monitor`.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The delay between the two attempts of a monitor. A server that is reloading its configuration may refuse one
-/// request.
-const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The delay of a monitor's second attempt. A server that is reloading, or whose files are being replaced, may fail for half a second.
+const RETRY_DELAY: Duration = Duration::from_millis(650);
+/// The shortest time for which a server may leave both attempts unanswered before it counts as hung.
+const EARLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay between the first two attempts of a start. Each later delay is twice as long.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
@@ -65,7 +69,7 @@ pub(crate) async fn run(
                 Ok(false) => OpOutcome::NotRunning,
                 Err(error) => failure_outcome(format!("{}: {error}", marker.display())),
             },
-            OpAction::Monitor => monitor(scripts, &check, request.timeout).await,
+            OpAction::Monitor => monitor(scripts, &check, request).await,
             OpAction::Start => start(scripts, &check, request, &marker, on_failure).await,
             OpAction::Stop => match fs::remove_file(&marker) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -97,16 +101,55 @@ fn failure_outcome(message: String) -> OpOutcome {
     OpOutcome::Failed { code: None, message }
 }
 
-async fn monitor(scripts: &Scripts, check: &HealthCheck<'_>, timeout: Duration) -> OpOutcome {
-    let attempt_timeout = (timeout.saturating_sub(RETRY_DELAY) / 2).min(ATTEMPT_TIMEOUT);
-    if attempt_check(scripts, check, attempt_timeout).await.is_ok() {
-        return OpOutcome::Ok;
+/// Returns how long each network check has recently needed at most to pass.
+fn response_times() -> MutexGuard<'static, BTreeMap<(PathBuf, ResourceId), Duration>> {
+    static RESPONSE_TIMES: Mutex<BTreeMap<(PathBuf, ResourceId), Duration>> = Mutex::new(BTreeMap::new());
+    RESPONSE_TIMES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Records the duration of a check that has passed. A slow response is forgotten after some hundred faster ones.
+fn record_response_time(scripts: &Scripts, id: &ResourceId, duration: Duration) {
+    let mut times = response_times();
+    let slowest = times.entry((scripts.ha_dir.clone(), id.clone())).or_default();
+    *slowest = duration.max(*slowest - *slowest / 256);
+}
+
+async fn monitor(scripts: &Scripts, check: &HealthCheck<'_>, request: &OpRequest) -> OpOutcome {
+    let id = &request.resource.id;
+    let is_configured = scripts.configured_timeouts.contains(&(id.clone(), OpAction::Monitor));
+    let limit = if is_configured { request.timeout } else { request.timeout.min(ATTEMPT_TIMEOUT * 2 + RETRY_DELAY) };
+    let attempt = |delay, timeout| async move {
+        tokio::time::sleep(delay).await;
+        attempt_check(scripts, check, timeout).await
+    };
+    let to_outcome =
+        |result: Result<()>| result.map_or_else(|error| failure_outcome(format!("{error:#}")), |()| OpOutcome::Ok);
+    if check.server().is_none() {
+        let timeout = limit.saturating_sub(RETRY_DELAY).max(limit / 2) / 2;
+        return match attempt_check(scripts, check, timeout).await {
+            Ok(()) => OpOutcome::Ok,
+            Err(_) => to_outcome(attempt(RETRY_DELAY, timeout).await),
+        };
     }
 
-    tokio::time::sleep(RETRY_DELAY).await;
-    attempt_check(scripts, check, attempt_timeout)
-        .await
-        .map_or_else(|error| failure_outcome(format!("{error:#}")), |()| OpOutcome::Ok)
+    // The attempts overlap, so that a slow server has the whole time to respond to the first.
+    let (began_at, delay) = (Instant::now(), RETRY_DELAY.min(limit / 2));
+    let attempts = async {
+        let (mut first, mut second) = (pin!(attempt_check(scripts, check, limit)), pin!(attempt(delay, limit - delay)));
+        tokio::select! {
+            result = &mut first => if result.is_ok() { result } else { second.await },
+            result = &mut second => if result.is_ok() { result } else { first.await },
+        }
+    };
+    let may_end_early =
+        request.options.times_out_early && !is_configured && request.timeout == scripts.default_timeouts.monitor;
+    let slowest = response_times().get(&(scripts.ha_dir.clone(), id.clone())).copied().filter(|_| may_end_early);
+    let early_limit = slowest.map_or(Duration::MAX, |slowest| EARLY_TIMEOUT.max(slowest * 2));
+    let Ok(result) = tokio::time::timeout(early_limit, attempts).await else {
+        let message = format!("{} did not respond within {}", describe_target(check), format_duration(early_limit));
+        return OpOutcome::TimedOut { message };
+    };
+    to_outcome(result.inspect(|()| record_response_time(scripts, id, began_at.elapsed())))
 }
 
 async fn start(
@@ -118,10 +161,16 @@ async fn start(
 ) -> OpOutcome {
     let timeout = scripts.time_limit(request, Duration::ZERO);
     let deadline = Instant::now() + timeout;
-    let mut backoff = INITIAL_BACKOFF;
+    let (id, mut backoff) = (&request.resource.id, INITIAL_BACKOFF);
+    let is_configured = scripts.configured_timeouts.contains(&(id.clone(), OpAction::Monitor));
+    let attempt_timeout =
+        if is_configured { ATTEMPT_TIMEOUT.max(request.resource.timeouts.monitor) } else { ATTEMPT_TIMEOUT };
     loop {
         let remaining = deadline.saturating_duration_since(Instant::now());
-        let Err(reason) = attempt_check(scripts, check, remaining.min(ATTEMPT_TIMEOUT)).await else { break };
+        let attempted_at = Instant::now();
+        let Err(reason) = attempt_check(scripts, check, remaining.min(attempt_timeout)).await else {
+            break record_response_time(scripts, id, attempted_at.elapsed());
+        };
         if Instant::now() + backoff >= deadline {
             return failure_outcome(format!(
                 "the check did not pass within {}{}: {reason:#}",
@@ -142,8 +191,11 @@ async fn start(
     OpOutcome::Ok
 }
 
-/// Runs the check once. The error is a message for the operator.
-pub(crate) async fn attempt_check(scripts: &Scripts, check: &HealthCheck<'_>, timeout: Duration) -> Result<()> {
+/// Runs the check once.
+///
+/// # Errors
+/// The check has failed, as the message tells the operator.
+pub async fn attempt_check(scripts: &Scripts, check: &HealthCheck<'_>, timeout: Duration) -> Result<()> {
     let operation = async {
         match check {
             HealthCheck::Connect(server) => connect(server).await.map(drop),

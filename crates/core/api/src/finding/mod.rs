@@ -139,6 +139,8 @@ pub enum FindingKind {
     ProviderMissed { ip: IpAddr, node: String, error: Option<String> },
     /// The provider does not answer a node.
     ProviderSilent { ip: IpAddr, node: String, error: String, is_owner: bool },
+    /// A check of a running group fails from another node, although it passes on the owner.
+    ServiceUnreachable { id: String, group: String, owner: String, observer: String, reason: String },
     /// The owner cannot open the port that a load balancer probes.
     ProbePortClosed { port: u16, node: String, error: String },
     /// The nodes that serve an anycast address, and one that has withdrawn it, with the reason.

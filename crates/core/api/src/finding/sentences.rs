@@ -283,6 +283,10 @@ fn describe_detail(kind: &FindingKind) -> Option<String> {
             };
             format!("The provider of {ip} does not answer {node}; {effect}: {error}.")
         }
+        ServiceUnreachable { group, owner, observer, reason, .. } => format!(
+            "Clients may not reach {group}: its check passes on {owner}, but fails from {observer} ({reason}). Check the firewall \
+             and the switch port of {owner}, or move the group. If {observer} is not meant to reach it, point the check at 127.0.0.1."
+        ),
         ProbePortClosed { port, node, error } => {
             format!("The load balancer will not select {node}: its probe port {port} cannot be opened: {error}.")
         }

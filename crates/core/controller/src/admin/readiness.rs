@@ -7,7 +7,7 @@ use crate::dc::Dc;
 use crate::effects::refused;
 use hearth_api::Reply;
 use hearth_cib::{ClusterState, Entry};
-use hearth_forecast::{Risk, readiness_risk};
+use hearth_forecast::move_objection;
 use hearth_types::GroupId;
 use hearth_types::NodeFact;
 
@@ -26,7 +26,7 @@ pub(super) fn check_destinations(dc: &Dc, cluster: &Cluster, entry: &Entry, grou
     for (group, destination) in state.model.groups.iter().zip(destinations) {
         let Some(owner) = state.assignments.get(&group.id).map(|assignment| &assignment.node) else { continue };
         let node = destination.node.filter(|node| node != owner);
-        if let Some(risk @ Risk::Unready { .. }) = node.and_then(|node| readiness_risk(state, group, &node)) {
+        if let Some(risk) = node.and_then(|node| move_objection(state, group, owner, &node)) {
             let reason = format!("{} was not moved: {}", cluster.config().group_label(&group.id), risk.reason(owner));
             let help = format!(
                 "fix that, and run `hearth drill --dry-run`; or try anyway with `hearth node drain {owner} --force`"

@@ -145,7 +145,7 @@ fn report_batch(cx: &mut Context<'_>, outages: &Outages, entries: &[Entry]) {
 
 fn report_readiness(cx: &mut Context<'_>, node: &NodeName, changes: &[AttributeChange]) {
     for AttributeChange { name, value, .. } in changes {
-        let Some(NodeFact::Unready(group)) = NodeFact::parse(name) else { continue };
+        let Some(group) = NodeFact::parse(name).and_then(NodeFact::unready_group) else { continue };
         let group = GroupId::from(group);
         let label = cx.cluster.config().group_label(&group);
         let (severity, name, text) = match value {

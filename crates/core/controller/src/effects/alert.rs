@@ -95,6 +95,8 @@ pub enum AlertKind {
 pub enum Condition {
     /// This group should be running and is not.
     GroupDown(GroupId),
+    /// A check of this group fails from another node, although it passes on the owner.
+    Unreachable(GroupId),
     /// The failover forecast shows a risk that was caused by a fault or by an operator's command.
     AtRisk,
     /// The heartbeat path of this name passes no heartbeats from a node that is online.
@@ -134,6 +136,8 @@ impl Alert {
             AlertKind::Condition { condition, holds } => match (condition, holds) {
                 (Condition::GroupDown(_), true) => "group-down",
                 (Condition::GroupDown(_), false) => "group-up",
+                (Condition::Unreachable(_), true) => "group-unreachable",
+                (Condition::Unreachable(_), false) => "group-reachable",
                 (Condition::AtRisk, true) => "failover-at-risk",
                 (Condition::AtRisk, false) => "failover-ready",
                 (Condition::LinkDown(_), true) => "link-down",
@@ -190,7 +194,7 @@ impl Alert {
                 let code = code.filter(|code| *code != 0).unwrap_or(1);
                 resource_variables(id.as_str(), *action, code, monitor.filter(|_| *action == OpAction::Monitor))
             }
-            AlertKind::Condition { condition: Condition::GroupDown(group), holds } => {
+            AlertKind::Condition { condition: Condition::GroupDown(group) | Condition::Unreachable(group), holds } => {
                 // 7 is the OCF code for "not running".
                 resource_variables(group.as_str(), OpAction::Monitor, if *holds { 7 } else { 0 }, None)
             }

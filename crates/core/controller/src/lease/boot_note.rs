@@ -217,6 +217,13 @@ mod tests {
         assert_eq!(to_json(&serde_json::from_str::<BootNote>(stored).unwrap()), stored);
     }
 
+    #[test]
+    fn a_stored_note_keeps_how_soon_a_check_has_passed() {
+        let stored = include_str!("../../tests/stored/started-check.json").trim_end();
+        let check: StartedResource = serde_json::from_str(stored).unwrap();
+        assert_eq!((check.passed_after_ms, serde_json::to_string(&check).unwrap().as_str()), (Some(3), stored));
+    }
+
     /// Harm: every note of a large move serialises all resources again, or a note keeps the text of a changed resource.
     #[test]
     fn a_note_renders_only_the_resources_that_have_changed() {
@@ -240,6 +247,7 @@ mod tests {
                 former_predecessor: None,
                 former_dependents: Vec::new(),
                 stop_edges: Vec::new(),
+                passed_after_ms: None,
             });
             BootNote { started_resources: started.collect(), may_fence: true, ..BootNote::default() }
         };

@@ -6,10 +6,11 @@ use crate::report::findings::Findings;
 use crate::report::view::ReportContext;
 use crate::resources::addressing::AnycastStatus;
 use hearth_api::FindingSeverity::{Degraded, Failed, Info};
-use hearth_api::{AttributeView, FindingKind, GroupHealth, GroupView, RunState, Status, node_facts};
+use hearth_api::{AttributeView, Finding, FindingKind, GroupHealth, GroupView, RunState, Status, node_facts};
 use hearth_cib::ClusterState;
 use hearth_scheduler::ProviderStatus;
 use hearth_types::{NodeFact, NodeName};
+use std::collections::BTreeMap;
 
 /// Returns the digest of this node's local settings, which it publishes as a node attribute. Returns `None` for a witness.
 pub(crate) fn local_settings(cluster: &Cluster, state: &ClusterState) -> Option<String> {
@@ -17,6 +18,20 @@ pub(crate) fn local_settings(cluster: &Cluster, state: &ClusterState) -> Option<
     hearth_config::local_settings_digest(cluster.config())
         .filter(|_| is_compared)
         .map(|digest| format!("{digest:016x}"))
+}
+
+/// Returns a finding for each running group whose check fails from an online node other than its owner.
+fn unreachable_services(status: &Status) -> impl Iterator<Item = Finding> {
+    let online = status.nodes.iter().filter(|node| node.online);
+    let facts = online.flat_map(|node| status.node_facts(&node.name).map(move |(fact, reason)| (node, fact, reason)));
+    let by_group = BTreeMap::from_iter(facts.filter_map(|(observer, fact, reason)| {
+        let NodeFact::Unreachable(id) = fact else { return None };
+        let group = status.groups.iter().find(|group| group.id == id && group.state == RunState::Started)?;
+        let owner = group.node.clone().filter(|owner| *owner != observer.name)?;
+        let (group, observer) = (group.label().to_string(), observer.name.clone());
+        Some((id, FindingKind::ServiceUnreachable { id: id.into(), group, owner, observer, reason: reason.into() }))
+    }));
+    by_group.into_values().map(|kind| Finding { kind, severity: Degraded, is_planned: false })
 }
 
 /// Marks each running group that clients cannot reach as starting or blocked, and returns the findings that its reason does not show.
@@ -61,6 +76,7 @@ impl ReportContext<'_> {
             })
         };
 
+        list.0.extend(unreachable_services(status));
         for ip in addressing.providers.values().map(|provider| provider.address.ip) {
             for (node, value) in reports(NodeFact::Provider(ip)) {
                 let kind =

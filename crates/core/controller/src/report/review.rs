@@ -41,6 +41,7 @@ impl ReportContext<'_> {
         states.extend(link_states(&status, &findings));
         let tracker = &self.fx.alerts.conditions;
         let tracked = BTreeSet::from_iter(tracker.conditions());
+        states.extend(reachability_states(&status, &findings, &tracked));
         states.retain(|(condition, state)| !state.is_clear() || tracked.contains(condition));
 
         let placements = plan.placements.into_iter().zip(&status.groups).filter(|_| !self.cluster.rules().is_empty());
@@ -151,6 +152,26 @@ fn risk_state(status: &Status, findings: &[Finding]) -> Option<ConditionState> {
     risk.or_else(|| {
         Some(ConditionState::Receding("The fault that would have prevented a failover has ended.".to_owned()))
     })
+}
+
+/// Returns the state of each group that another node cannot reach, or could not before. Without a backup node, nothing is known.
+fn reachability_states(
+    status: &Status,
+    findings: &[Finding],
+    tracked: &BTreeSet<&Condition>,
+) -> BTreeMap<Condition, ConditionState> {
+    let recovered = tracked.iter().filter_map(|condition| {
+        let Condition::Unreachable(id) = condition else { return None };
+        let group = status.groups.iter().find(|group| group.id == id.as_str() && group.state == RunState::Started)?;
+        group.standbys.as_ref()?.first()?;
+        let text = format!("{} is reachable from the other nodes again.", group.label());
+        Some(((*condition).clone(), ConditionState::Receding(text)))
+    });
+    let holding = findings.iter().filter_map(|finding| {
+        let FindingKind::ServiceUnreachable { id, .. } = &finding.kind else { return None };
+        Some((Condition::Unreachable(id.as_str().into()), ConditionState::Holds(finding.kind.to_string())))
+    });
+    recovered.chain(holding).collect()
 }
 
 /// Returns the state of each heartbeat path that leads to an online node.

@@ -1,12 +1,12 @@
 //! Publishes the starts that cannot proceed on this node, so that every node shows the group as blocked, with the cause.
-//! Starts and stops that outlast their timeout are published in the same way, and so are broken scripts.
+//! Starts and stops that outlast their timeout are published in the same way, and so are broken scripts and restarts that have not helped.
 
 use super::Resources;
 use crate::cluster::Cluster;
 use hearth_cib::ClusterState;
 use hearth_types::NodeFact;
 use hearth_types::output::shorten_text;
-use hearth_types::{GroupSpec, ResourceId, Timestamp};
+use hearth_types::{GroupSpec, OpAction, ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -56,7 +56,12 @@ impl Resources {
         let stored = state.attributes.transient_names(cluster.local()).filter(|name| {
             matches!(
                 NodeFact::parse(name),
-                Some(NodeFact::StartBlocked(_) | NodeFact::Delayed(_) | NodeFact::BrokenScript(_))
+                Some(
+                    NodeFact::StartBlocked(_)
+                        | NodeFact::Delayed(_)
+                        | NodeFact::BrokenScript(_)
+                        | NodeFact::Unrepaired(_)
+                )
             )
         });
         let mut values: BTreeMap<String, Option<String>> = stored.map(|name| (name.to_owned(), None)).collect();
@@ -80,6 +85,12 @@ impl Resources {
                 let fact = if is_broken { NodeFact::BrokenScript } else { NodeFact::Delayed }(group.id.as_str());
                 values.insert(fact.name().into(), Some(shorten_text(text, MAX_CAUSE_CHARS)));
             }
+        }
+
+        let has_default_timeout =
+            |id: &&ResourceId| !cluster.config().configured_timeouts.contains(&((*id).clone(), OpAction::Start));
+        for id in self.executor.unrepaired_checks().filter(has_default_timeout).take(MAX_BLOCKED_GROUPS) {
+            values.insert(NodeFact::Unrepaired(id.as_str()).name().into(), Some("yes".into()));
         }
 
         for (name, value) in values {

@@ -11,7 +11,7 @@ mod node_checks;
 pub(crate) mod notifications;
 mod notify_variables;
 mod progress;
-mod readiness;
+pub(crate) mod readiness;
 
 use crate::Severity;
 use crate::agreement::RETRY_INTERVAL;
@@ -238,6 +238,7 @@ pub(crate) fn log_executor_event(cx: &mut Context<'_>, mut note: hearth_executor
         ResourceEventKind::MonitorFailed => (Severity::Error, "monitor-failed"),
         ResourceEventKind::StartCancelled => (Severity::Warning, "start-cancelled"),
         ResourceEventKind::Delayed => (Severity::Warning, "resource-delayed"),
+        ResourceEventKind::CheckOverdue => (Severity::Warning, "check-overdue"),
         ResourceEventKind::Reloaded => (Severity::Info, "resource-reloaded"),
         ResourceEventKind::ReloadFailed => (Severity::Warning, "resource-reload-failed"),
         ResourceEventKind::Sent => (Severity::Info, "resource-sent"),

@@ -1,13 +1,13 @@
 //! Publishes why groups would not start on this node: failed readiness tests, and starts that have failed here.
 //!
-//! Only the forecast reads these attributes, so they never stop, move or prevent anything.
+//! These attributes never stop or move a running group. They only rank the nodes that it could go to.
 
 use super::Resources;
 use crate::cluster::Cluster;
 use hearth_cib::{AttributeOwner, ClearSubject, ClusterState, Entry};
 use hearth_types::NodeFact;
 use hearth_types::output::{shorten_text, summarize_failure};
-use hearth_types::{GroupId, MembershipGeneration, OpAction, ResourceId, Timestamp};
+use hearth_types::{GroupId, MembershipGeneration, OpAction, ResourceId, TestFault, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -16,11 +16,13 @@ const MAX_ATTRIBUTES_PER_KIND: usize = 32;
 /// The most characters of a reason that enter the cluster state.
 const MAX_REASON_CHARS: usize = 250;
 
+/// The groups with a failed readiness test, each with the place of the fault and the reason.
+pub type FailedTests = BTreeMap<GroupId, (TestFault, String)>;
+
 /// The facts from which the attributes follow.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LocalReadiness {
-    /// The reason for each group whose test is failing.
-    failed_tests: BTreeMap<GroupId, String>,
+    failed_tests: FailedTests,
     /// True if the tests have not finished since this node joined.
     is_untested: bool,
     /// The failed starts that the cluster state still counts, each with the membership generation of this node then.
@@ -34,7 +36,7 @@ fn failed_start(attribute: &str) -> Option<ResourceId> {
 
 impl Resources {
     /// Stores the failures of the latest round of tests. `None` means that there are no results.
-    pub(crate) fn set_failed_tests(&mut self, failures: Option<BTreeMap<GroupId, String>>) {
+    pub(crate) fn set_failed_tests(&mut self, failures: Option<FailedTests>) {
         let readiness = self.readiness.get_or_insert_default();
         readiness.is_untested = failures.is_none();
         readiness.failed_tests = failures.unwrap_or_default();
@@ -74,13 +76,16 @@ impl Resources {
         let (Some(readiness), local) = (&mut self.readiness, cluster.local()) else { return };
         let shorten = |reason: &str| Some(shorten_text(reason, MAX_REASON_CHARS));
 
-        let stored = state
-            .attributes
-            .transient_names(local)
-            .filter(|name| matches!(NodeFact::parse(name), Some(NodeFact::Unready(_))));
+        let stored = state.attributes.transient_names(local).filter(|name| {
+            matches!(
+                NodeFact::parse(name),
+                Some(NodeFact::Unready(_) | NodeFact::PathFails(_) | NodeFact::Unreachable(_))
+            )
+        });
         let mut tests: BTreeMap<String, Option<String>> = stored.map(|name| (name.to_owned(), None)).collect();
         let failed = readiness.failed_tests.iter().take(MAX_ATTRIBUTES_PER_KIND);
-        tests.extend(failed.map(|(group, reason)| (NodeFact::Unready(group.as_str()).name().into(), shorten(reason))));
+        tests
+            .extend(failed.map(|(group, (fault, reason))| (fault.fact(group.as_str()).name().into(), shorten(reason))));
         tests.insert(NodeFact::Untested.name().into(), readiness.is_untested.then(|| "yes".to_owned()));
         tests.into_iter().for_each(|(name, value)| self.attributes.set_local_attribute(cluster, now, &name, value));
 

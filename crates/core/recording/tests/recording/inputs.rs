@@ -219,7 +219,7 @@ fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input;
                 remark: None,
             }],
         },
-        Input::Readiness([("web".into(), "no disk".into())].into()),
+        Input::Readiness([("web".into(), (hearth_types::TestFault::Node, "no disk".into()))].into()),
         Input::StartWaiting { resource: "check".into(), reason: Some("refused".into()) },
         Input::InstallFinished { id: number },
         Input::ReadinessUnknown,

@@ -33,21 +33,22 @@ impl Planner<'_> {
         let best = eligible.min_by_key(|candidate| self.rank_candidate(group, candidate, current));
 
         // Only a fault moves a group with a broken script, because its stop will fail.
-        let has_enough_pings = |owner: &Candidate| {
-            !matches!(tier.and_then(|best| owner.tier.deficit(best)), Some(TierDeficit::Pings { .. }))
+        let is_faultless = |owner: &Candidate| {
+            !matches!(
+                tier.and_then(|best| owner.tier.deficit(best)),
+                Some(TierDeficit::Pings { .. } | TierDeficit::Unrepaired)
+            )
         };
         let chosen = match owner.and_then(|owner| owner.obstacle.as_ref()) {
             Some(obstacle) if obstacle.eviction().is_none() => owner,
             Some(obstacle) if !obstacle.is_immediate() => best.or(owner),
-            None if owner.is_some_and(has_enough_pings) && self.cluster_state.broken_script(&group.id).is_some() => {
-                owner
-            }
+            None if owner.is_some_and(is_faultless) && self.cluster_state.broken_script(&group.id).is_some() => owner,
             _ => best,
         };
         let Some(chosen) = chosen else { return GroupTarget::default() };
 
         let move_reason = || match owner {
-            None => (Cause::Placed, self.initial_reason(chosen, &candidates)),
+            None => (Cause::Placed, self.initial_reason(group, chosen, &candidates)),
             Some(owner) => tier_change_reason((&owner.node, owner.tier), (&chosen.node, chosen.tier))
                 .unwrap_or_else(|| (Cause::Failback, conditions::failback_reason(&chosen.node))),
         };

@@ -15,9 +15,11 @@ use hearth_types::{GroupSpec, NodeName};
 /// The maximum number of nodes that a reason names. It is limited because the cluster state stores a reason for each
 /// group.
 const MAX_NAMED_NODES: usize = 4;
+/// The reason for leaving a node with [`TierDeficit::Unrepaired`], phrased to follow its name.
+const UNREPAIRED: &str = "still failed its check after a restart";
 
-/// Returns why a group moves to a node in a better tier, if the cause is its priority, or the number of ping nodes or of
-/// passed checks.
+/// Returns why a group moves to a node in a better tier, if the cause is its priority, the number of ping nodes or of
+/// passed checks, or a restart that has not helped.
 pub(super) fn tier_change_reason(
     (from, old): (&NodeName, NodeTier),
     (to, new): (&NodeName, NodeTier),
@@ -30,15 +32,17 @@ pub(super) fn tier_change_reason(
             Some((Cause::Wished, format!("its priority was {best} on {to}, and {own} on {from}")))
         }
         TierDeficit::Checks => Some((Cause::Wished, format!("more of its checks passed on {to} than on {from}"))),
+        TierDeficit::Unrepaired => Some((Cause::MonitorFailed, conditions::obstacle_reason(from, UNREPAIRED))),
         _ => None,
     }
 }
 
 impl Planner<'_> {
     /// Returns why a group that has no node goes to `chosen`, and not to a node that it lists earlier.
-    pub(super) fn initial_reason(&self, chosen: &Candidate, candidates: &[Candidate]) -> String {
+    pub(super) fn initial_reason(&self, group: &GroupSpec, chosen: &Candidate, candidates: &[Candidate]) -> String {
         let passed_over = candidates.iter().take_while(|candidate| candidate.node != chosen.node);
         let omitted = passed_over.clone().count().saturating_sub(MAX_NAMED_NODES);
+        let is_unrepaired = |candidate: &Candidate| self.cluster_state.is_unrepaired(&candidate.node, group);
         let describe = |candidate: &Candidate| match (&candidate.obstacle, candidate.tier.deficit(chosen.tier)) {
             (Some(obstacle), _) => conditions::obstacle_reason(&candidate.node, obstacle),
             (None, Some(TierDeficit::Quarantined)) => {
@@ -50,6 +54,12 @@ impl Planner<'_> {
             }
             (None, Some(TierDeficit::Checks)) => {
                 conditions::obstacle_reason(&candidate.node, "passed fewer of its checks")
+            }
+            (None, Some(TierDeficit::Unrepaired)) if is_unrepaired(candidate) => {
+                conditions::obstacle_reason(&candidate.node, UNREPAIRED)
+            }
+            (None, Some(TierDeficit::Unrepaired | TierDeficit::Unready)) => {
+                conditions::obstacle_reason(&candidate.node, "was not ready")
             }
             (None, _) => conditions::obstacle_reason(&candidate.node, Condition::HasMoreGroups),
         };
@@ -67,9 +77,10 @@ impl Planner<'_> {
         });
         let has_fault = |candidate: &&Candidate| match &candidate.obstacle {
             Some(obstacle) => obstacle.is_fault(),
-            None => {
-                matches!(candidate.tier.deficit(chosen.tier), Some(TierDeficit::Pings { .. } | TierDeficit::Checks))
-            }
+            None => match candidate.tier.deficit(chosen.tier) {
+                Some(TierDeficit::Unrepaired) => is_unrepaired(candidate),
+                deficit => matches!(deficit, Some(TierDeficit::Pings { .. } | TierDeficit::Checks)),
+            },
         };
         let faults: Vec<String> = candidates.iter().filter(has_fault).take(MAX_NAMED_NODES).map(describe).collect();
         match lost {
@@ -136,6 +147,12 @@ impl Planner<'_> {
                 return format!("could run it, but its priority of {own} is below {best}");
             }
             Some(TierDeficit::Checks) => return "could run it, but passes fewer of its checks".into(),
+            Some(TierDeficit::Unrepaired) if self.cluster_state.is_unrepaired(&candidate.node, group) => {
+                return format!("{UNREPAIRED}; `hearth clear` lets it try again");
+            }
+            Some(TierDeficit::Unrepaired | TierDeficit::Unready) => {
+                return format!("could run it{and_preferred}, but is not ready");
+            }
             Some(TierDeficit::BlockedPort) => {
                 return format!("could run it{and_preferred}, but no heartbeats pass on its service interface");
             }

@@ -71,6 +71,10 @@ pub(super) fn generate_files(
     ha_cf.push_str("\n# The service does not move back when its preferred node returns.\nauto_failback off\n");
     ha_cf.push_str("\n# How often the service is checked, and when a node may try again after a failure.\n");
     ha_cf.push_str("monitor 2s\nfailure_timeout 600s\n");
+    // Hearth makes such a request itself, so it costs no process.
+    if tests.check.as_ref().is_some_and(|check| check.starts_with("http://") || check.starts_with("https://")) {
+        ha_cf.push_str("\n# How often each check:: in haresources runs.\nmonitor 500ms check\n");
+    }
     match &options.alert[..] {
         [] => notes.push("nobody is notified of a failure; add --alert MAIL-ADDRESS".into()),
         recipients => {

@@ -2,14 +2,14 @@
 
 use super::{ClusterConfig, Config, Hook, Keys};
 use crate::Addressing;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_crm::GraphSource;
 use hearth_model::graph::Graph;
 use hearth_model::{CompiledModel, Rules};
 use hearth_types::named_script::NamedScript;
-use hearth_types::{FailurePolicy, GroupId, MountPolicy, ResourceModel};
+use hearth_types::{FailurePolicy, GroupId, MountPolicy, OpAction, ResourceId, ResourceModel};
 use serde::{Deserialize, Serialize};
 
 /// The most tests that are restored for a group, so that a damaged recording cannot exhaust the memory.
@@ -27,6 +27,7 @@ pub(super) struct RecordedConfig {
     names: BTreeMap<GroupId, String>,
     hooks: BTreeMap<GroupId, Vec<Hook>>,
     addressing: Addressing,
+    configured_timeouts: BTreeSet<(ResourceId, OpAction)>,
     /// The number of `ready::` tests of each group. The tests themselves may contain passwords.
     readiness_test_counts: BTreeMap<GroupId, usize>,
     /// The name and the program of each `script` line, without its arguments.
@@ -44,7 +45,7 @@ impl From<Config> for RecordedConfig {
             names,
             hooks,
             addressing,
-            configured_timeouts: _,
+            configured_timeouts,
             readiness_tests,
             scripts,
             keys: _,
@@ -61,6 +62,7 @@ impl From<Config> for RecordedConfig {
             names,
             hooks,
             addressing,
+            configured_timeouts,
             readiness_test_counts: readiness_tests.into_iter().map(|(group, tests)| (group, tests.len())).collect(),
             scripts: scripts.into_iter().map(|script| (script.name, script.program)).collect(),
         }
@@ -80,6 +82,7 @@ impl From<RecordedConfig> for Config {
             names,
             hooks,
             addressing,
+            configured_timeouts,
             readiness_test_counts,
             scripts,
         } = recorded;
@@ -95,7 +98,7 @@ impl From<RecordedConfig> for Config {
             names,
             hooks,
             addressing,
-            configured_timeouts: Default::default(),
+            configured_timeouts,
             readiness_tests: readiness_test_counts.into_iter().map(|(id, count)| (id, placeholders(count))).collect(),
             scripts: scripts.into_iter().map(to_script).collect(),
             keys: Keys::default(),

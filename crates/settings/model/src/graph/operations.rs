@@ -109,6 +109,12 @@ impl Operations {
         spec
     }
 
+    /// Returns true if a timeout is set for an action. For a monitor, that of any recurring one counts.
+    pub fn has_timeout(&self, action: OpAction) -> bool {
+        let recurring = self.monitors.iter().flatten().filter(|_| action == OpAction::Monitor);
+        recurring.chain(self.get(action)).any(|operation| operation.timeout.is_some())
+    }
+
     /// Returns the settings of an operation that does not recur, if it has any.
     pub fn get(&self, action: OpAction) -> Option<&Operation> {
         self.others.iter().find(|(candidate, _)| *candidate == action).map(|(_, operation)| operation)

@@ -12,6 +12,12 @@ const DATA_AGENTS: &str = "drbd drbddisk drbdupper drbd-promote drbd-services \
     AoEtarget nvmet-namespace \
     VirtualDomain Xen xendomains libvirt-guests vmware ManageVE lxc";
 
+/// The databases and message brokers, named like [`DATA_AGENTS`]. A suffix after a hyphen, such as a version, is ignored.
+const DATABASES: &str = "postgres postgresql pgsql pgsqlms patroni mysql mysqld mariadb galera \
+    redis valkey keydb mongod mongodb couchdb cassandra scylla neo4j firebird etcd zookeeper \
+    elasticsearch opensearch solr influxdb clickhouse oracle db2 mssql sybaseASE SAPDatabase SAPHana \
+    slapd dirsrv rabbitmq kafka activemq";
+
 /// The file systems on block devices that several nodes may mount at once: cluster file systems, and read-only formats.
 const SHAREABLE_FILE_SYSTEMS: [&str; 8] = ["gfs", "gfs2", "ocfs2", "gpfs", "iso9660", "squashfs", "erofs", "cvfs"];
 
@@ -34,16 +40,28 @@ impl ResourceSpec {
             let mut values = self.args.iter().filter_map(|arg| arg.strip_prefix(name)?.strip_prefix('='));
             values.next_back().unwrap_or_default()
         };
-        let name = match ScriptName::parse(&self.agent) {
+        match ScriptName::parse(&self.agent) {
             ScriptName::Ocf { kind: "Filesystem", .. } => {
-                return is_exclusive_disk(parameter("device"), parameter("fstype"), parameter("options"));
+                is_exclusive_disk(parameter("device"), parameter("fstype"), parameter("options"))
             }
             // The name of a mount unit does not show what it mounts.
-            ScriptName::Unit(unit) if unit.ends_with(".mount") => return true,
-            ScriptName::Ocf { kind: name, .. } | ScriptName::Unit(name) | ScriptName::Plain(name) => name,
-        };
-        let stem = name.rsplit('/').next().and_then(|file| file.split(['@', '.']).next()).unwrap_or(name);
-        DATA_AGENTS.split(' ').any(|agent| agent.eq_ignore_ascii_case(stem))
+            ScriptName::Unit(unit) if unit.ends_with(".mount") => true,
+            _ => DATA_AGENTS.split(' ').any(|agent| agent.eq_ignore_ascii_case(self.agent_stem())),
+        }
+    }
+
+    /// Returns true if the resource holds data or is a known database. It may need long to recover from a crash, and another node
+    /// may have other data, so it is never replaced early.
+    pub fn needs_patience(&self) -> bool {
+        let stem = self.agent_stem().split('-').next().unwrap_or_default();
+        self.holds_data() || DATABASES.split(' ').any(|name| name.eq_ignore_ascii_case(stem))
+    }
+
+    /// Returns the name of the agent without its provider, directory, instance and suffix.
+    fn agent_stem(&self) -> &str {
+        let (ScriptName::Ocf { kind: name, .. } | ScriptName::Unit(name) | ScriptName::Plain(name)) =
+            ScriptName::parse(&self.agent);
+        name.rsplit('/').next().and_then(|file| file.split(['@', '.']).next()).unwrap_or(name)
     }
 }
 

@@ -6,17 +6,22 @@ use hearth_api::Request;
 use hearth_sim::disk_state::PathMode;
 use hearth_sim::layout::{Layout, LinkKind, address, group, ms};
 use hearth_sim::{Act, Simulator};
+use hearth_types::TestFault;
 use std::collections::BTreeMap;
 
 const STORED_ATTRIBUTES_SAMPLE: &str = include_str!("../../stored/wire-6/readiness.json");
 const STORED_RESULTS_SAMPLE: &str = include_str!("../../stored/readiness-attributes.json");
 const STORED_SCRIPT_SAMPLE: &str = include_str!("../../stored/broken-script-attribute.json");
+const STORED_SERVICE_SAMPLE: &str = include_str!("../../stored/service-attributes.json");
 
 /// Asserts that both nodes of a pair have an attribute of `node` in their cluster state, with the value in the sample.
 pub fn assert_published(world: &Simulator, node: usize, name: &str) {
     let parse = |text| serde_json::from_str::<BTreeMap<String, String>>(text).unwrap();
     let sample: BTreeMap<String, String> =
-        [STORED_ATTRIBUTES_SAMPLE, STORED_RESULTS_SAMPLE, STORED_SCRIPT_SAMPLE].into_iter().flat_map(parse).collect();
+        [STORED_ATTRIBUTES_SAMPLE, STORED_RESULTS_SAMPLE, STORED_SCRIPT_SAMPLE, STORED_SERVICE_SAMPLE]
+            .into_iter()
+            .flat_map(parse)
+            .collect();
     for host in &world.site.hosts {
         let state = host.controller.as_ref().and_then(|controller| controller.cluster_state()).unwrap();
         assert_eq!(state.attribute(&world.site.name(node).into(), name), Some(sample[name].as_str()));
@@ -105,7 +110,10 @@ fn every_node_reports_the_quarantine_that_the_dc_has_decided() {
 #[test]
 fn a_node_publishes_its_failed_tests_and_starts() {
     let mut cluster = start_pair(|_| {});
-    cluster.feed_input(B, hearth_controller::Input::Readiness([(IP.into(), "IPv6 is disabled on eth0".into())].into()));
+    cluster.feed_input(
+        B,
+        hearth_controller::Input::Readiness([(IP.into(), (TestFault::Node, "IPv6 is disabled on eth0".into()))].into()),
+    );
     cluster.run(ms(1000));
     assert_published(&cluster, B, "unready::10.0.0.50");
     assert_eq!(cluster.owner(), Some(A));
@@ -140,7 +148,10 @@ fn a_node_without_test_results_degrades_the_health_but_takes_over() {
 #[test]
 fn the_protection_line_names_a_certain_risk_before_an_uncertain_one() {
     let mut cluster = start_pair(|layout| layout.variants[0].push(group(&["a"], vec![address("10.0.0.51")])));
-    cluster.feed_input(B, hearth_controller::Input::Readiness([(IP.into(), "its test has failed".into())].into()));
+    cluster.feed_input(
+        B,
+        hearth_controller::Input::Readiness([(IP.into(), (TestFault::Node, "its test has failed".into()))].into()),
+    );
     cluster.run(ms(1000));
     let protection = cluster.status(A).protection;
     assert!(protection.contains("10.0.0.50 might not survive"), "{protection}");

@@ -7,9 +7,10 @@ mod files;
 mod network;
 mod ports;
 
+pub use crate::check::attempt_check;
 pub use ports::{is_port_taken, owns_port};
 
-use crate::check::{attempt_check, run_command};
+use crate::check::run_command;
 use crate::driver::Driver;
 use crate::process::ProcessResult;
 use crate::script::{self, Scripts};

@@ -70,7 +70,7 @@ async fn hanging_server_is_detected_in_bounded_time() {
     responds.store(false, Ordering::SeqCst);
     let before = (Instant::now(), request_count.load(Ordering::SeqCst));
     let hung = site.run(short_check(OpAction::Monitor)).await;
-    assert!(fails_with(&hung, "did not respond within 500 ms"), "{hung:?}");
+    assert!(fails_with(&hung, "did not respond within "), "{hung:?}");
     assert_eq!(request_count.load(Ordering::SeqCst), before.1 + 2, "one lost response is retried");
     assert!(before.0.elapsed() < Duration::from_secs(10), "{:?}", before.0.elapsed());
 
@@ -78,6 +78,50 @@ async fn hanging_server_is_detected_in_bounded_time() {
     assert!(fails_with(&started, "did not pass within 1500 ms"), "{started:?}");
     assert_eq!(site.run(short_check(OpAction::Stop)).await, OpOutcome::Ok);
     assert_eq!(site.run(short_check(OpAction::Probe)).await, OpOutcome::NotRunning);
+}
+
+/// Returns the monitor of a started check, which may time out early, and whose server delays its first and its later responses.
+async fn monitor_of_slow_server(site: &TestSite, delays: [Duration; 2]) -> OpRequest {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let url = format!("http://{}/", listener.local_addr().expect("its address"));
+    tokio::spawn(async move {
+        for delay in [delays[0]].into_iter().chain(std::iter::repeat(delays[1])) {
+            let (mut stream, _) = listener.accept().await.expect("a client");
+            tokio::spawn(async move {
+                let _ = stream.read(&mut [0; 1024]).await;
+                tokio::time::sleep(delay).await;
+                let _ = stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n").await;
+            });
+        }
+    });
+    assert_eq!(site.run(check_request(OpAction::Start, &[&url])).await, OpOutcome::Ok);
+    let mut monitor = check_request(OpAction::Monitor, &[&url]);
+    (monitor.timeout, monitor.options.times_out_early) = (site.scripts.default_timeouts.monitor, true);
+    monitor
+}
+
+#[tokio::test]
+async fn a_server_that_was_fast_counts_as_hung_early() {
+    let site = TestSite::new();
+    let outcome = site.run(monitor_of_slow_server(&site, [Duration::ZERO, Duration::from_secs(600)]).await).await;
+    assert!(matches!(&outcome, OpOutcome::TimedOut { message } if message.contains("did not respond")), "{outcome:?}");
+}
+
+/// Harm: a slow server is restarted, although it has always been slow, has no backup node, or has been given more time.
+#[tokio::test]
+async fn a_slow_server_does_not_count_as_hung() {
+    let (fast, slow) = (Duration::ZERO, Duration::from_millis(3300));
+    let run = async |first, times_out_early, is_configured| {
+        let mut site = TestSite::new();
+        let mut monitor = monitor_of_slow_server(&site, [first, slow]).await;
+        monitor.options.times_out_early = times_out_early;
+        if is_configured {
+            site.scripts.configured_timeouts = Arc::new([(monitor.resource.id.clone(), OpAction::Monitor)].into());
+        }
+        site.run(monitor).await
+    };
+    let outcomes = tokio::join!(run(slow, true, false), run(fast, false, false), run(fast, true, true));
+    assert_eq!(outcomes, (OpOutcome::Ok, OpOutcome::Ok, OpOutcome::Ok));
 }
 
 #[tokio::test]
@@ -129,9 +173,9 @@ async fn ports_and_commands_can_be_checked() {
     let missing = site.run(check_request(OpAction::Monitor, &["there-is-none"])).await;
     assert!(fails_with(&missing, "there is no program there-is-none in /usr/local/sbin:"), "{missing:?}");
     let mut slow = check_request(OpAction::Monitor, &["sleep", "600"]);
-    slow.timeout = Duration::from_millis(900);
+    slow.timeout = Duration::from_millis(400);
     let timed_out = site.run(slow).await;
-    assert!(fails_with(&timed_out, "sleep did not finish within 200 ms"), "{timed_out:?}");
+    assert!(fails_with(&timed_out, "sleep did not finish within 100 ms"), "{timed_out:?}");
 }
 
 /// Harm: a check that blocks in /proc never times out, and delays the other operations on its thread.

@@ -124,6 +124,11 @@ impl NetworkSnapshot {
         self.links.values().find(|link| link.name == name)
     }
 
+    /// Returns true if `ip` is not an address of this node, but is in the network of one.
+    pub fn is_neighbour(&self, ip: IpAddr) -> bool {
+        self.find_address(ip).next().is_none() && self.addresses.iter().any(|local| network_contains(local, ip))
+    }
+
     /// Returns each occurrence of `ip` with its interface. There are several only if the address was configured more
     /// than once.
     pub fn find_address<T: Into<ScopedIp>>(&self, ip: T) -> impl Iterator<Item = (&Address, &Link)> + use<'_, T> {

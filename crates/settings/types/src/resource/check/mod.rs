@@ -102,6 +102,11 @@ impl ResourceSpec {
 }
 
 impl<'a> HealthCheck<'a> {
+    /// Returns the server of a check that Hearth makes over the network itself.
+    pub fn server(&self) -> Option<Server<'a>> {
+        if let HealthCheck::Connect(server) | HealthCheck::Http { server, .. } = self { Some(*server) } else { None }
+    }
+
     /// Returns the arguments that follow the keyword in a token such as `needs::pgrep::haproxy`.
     pub fn parse_arguments(word: &str) -> Vec<String> {
         word.split_once("::").map(|(_, rest)| HealthCheck::split_arguments(rest)).unwrap_or_default()

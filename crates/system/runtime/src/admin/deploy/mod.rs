@@ -238,6 +238,9 @@ impl DeployService {
             FileOperation::OwnsPort(group, port) => {
                 Ok(FileResult::OwnsPort(self.0.readiness.owns_port(&group, port).await))
             }
+            FileOperation::RunCheck(group, name) => {
+                self.0.readiness.run_check(&group, &name).await.map(FileResult::CheckPassed)
+            }
         }
     }
 

@@ -71,7 +71,12 @@ impl InterruptedMonitor {
 
         let (at, result) = monitor.changed_result?;
         let is_same_check = monitor.request.action == request.action && monitor.request.resource == request.resource;
-        (is_same_check && at.elapsed() < RESULT_REUSE_WINDOW).then_some(OpResult { id: request.id, ..result })
+        // Only the executor knows whether a slow service deserves more time.
+        let is_too_early = monitor.request.options.times_out_early
+            && !request.options.times_out_early
+            && matches!(result.outcome, OpOutcome::TimedOut { .. });
+        (is_same_check && !is_too_early && at.elapsed() < RESULT_REUSE_WINDOW)
+            .then_some(OpResult { id: request.id, ..result })
     }
 }
 
@@ -144,7 +149,8 @@ impl Monitors {
         let Some(period) = action.period(spec) else { return false };
         let due_at = self.next_check_at(spec, period);
         let timeout = spec.timeouts.monitor;
-        let request = OpRequest { action, timeout, lifetime: None, not_after: None, ..finished.clone() };
+        let mut request = OpRequest { action, timeout, lifetime: None, not_after: None, ..finished.clone() };
+        request.options.times_out_early = spec.is_check();
 
         let mut schedule = self.schedule();
         schedule

@@ -128,6 +128,22 @@ fn only_state_changes_are_reported_and_the_monitor_result_is_reused() {
     });
 }
 
+/// Harm: the last node restarts an overloaded server, because the recurring monitor has lost its patience.
+#[test]
+fn an_early_timeout_is_reused_only_if_the_executor_accepts_it() {
+    run_async(async {
+        for times_out_early in [true, false] {
+            let (mut recurring, mut requested) = (request(1, OpAction::Monitor), request(2, OpAction::Monitor));
+            (recurring.options.times_out_early, requested.options.times_out_early) = (true, times_out_early);
+            let outcome = OpOutcome::TimedOut { message: String::new() };
+            let changed_result =
+                Some((Instant::now(), OpResult { id: OpId(1), outcome, duration: Duration::ZERO, remark: None }));
+            let monitor = Monitor { request: recurring, due_at: Instant::now(), running_check: None, changed_result };
+            assert_eq!(InterruptedMonitor(Some(monitor)).finish(&requested).await.is_some(), times_out_early);
+        }
+    });
+}
+
 /// Harm: an operator manually starts a service that this node has stopped, and it runs on two nodes (R-TAKE-4).
 #[test]
 fn a_stopped_service_that_is_running_again_is_reported() {

@@ -1,8 +1,9 @@
 //! Keeps testing whether this node could start the groups that it is not running.
 //!
-//! The tests have their own thread, because a file system may hang. A start, a stop or a change of the placement makes them begin again.
+//! Each round of tests has its own thread, because a file system may hang. A start, a stop or a change of the placement makes them begin again.
 
 pub(crate) mod drivers;
+mod network;
 mod round;
 mod worker;
 
@@ -71,6 +72,12 @@ impl ReadinessTester {
         let (sender, results) = oneshot::channel();
         self.requests.send(sender).await.ok().context("hearthd is stopping")?;
         results.await.context("hearthd is stopping")
+    }
+
+    /// Returns true if a network check or `ready::` test of a group passes promptly on this node.
+    pub(crate) async fn run_check(&self, group: &str, name: &str) -> anyhow::Result<bool> {
+        let inputs = self.inputs.borrow().clone();
+        network::run_for_peer(&inputs, &group.into(), name).await.context("this node has no such check")
     }
 
     /// Returns true if a service of a group is listening on `port` on this node.

@@ -1,18 +1,21 @@
 //! The thread that runs the readiness tests at intervals.
 
-use super::{ReadinessWorker, RemoteGroups, TestInputs, drivers, round};
+use super::round::{self, Progress};
+use super::{ReadinessWorker, RemoteGroups, TestInputs, drivers};
 use crate::admin::deploy::DeployService;
 use crate::config::files::LocalEnvironment;
 use crate::messages::LoopSender;
 use hearth_agents::reason_filter::ReasonFilter;
-use hearth_api::GroupReadiness;
-use hearth_controller::Input;
+use hearth_api::{GroupReadiness, ReadinessTest, TestResult};
+use hearth_controller::{FailedTests, Input};
 use hearth_net::AddressAgent;
-use hearth_types::GroupId;
-use std::collections::{BTreeMap, BTreeSet};
+use hearth_types::{GroupId, ReadinessError, TestFault};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::Instant;
 
 /// The shortest pause between two rounds of tests.
@@ -29,9 +32,29 @@ const PAUSE_FACTOR: u32 = 200;
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// The time after which a node that has joined repeats an interrupted first round. It doubles up to [`SETTLE_TIME`].
 const FIRST_RETRY_TIME: Duration = Duration::from_millis(20);
+/// The time after which a test counts as hung. Tests end sooner by their own limits, unless a system call is blocked.
+const HANG_TIME: Duration = Duration::from_secs(25);
 
-/// The reason for each group whose test is failing.
-type Failures = BTreeMap<GroupId, String>;
+/// The results of a round.
+#[derive(Default)]
+struct RoundResults {
+    groups: Vec<GroupReadiness>,
+    failures: FailedTests,
+    /// The thread of the round, if a test has hung.
+    hung_thread: Option<JoinHandle<()>>,
+}
+
+impl RoundResults {
+    fn add(&mut self, group: &GroupId, test: ReadinessTest, fault: TestFault) {
+        if test.result == TestResult::Failed && self.failures.get(group).is_none_or(|(earlier, _)| fault < *earlier) {
+            self.failures.insert(group.clone(), (fault, test.text.clone()));
+        }
+        match self.groups.last_mut().filter(|last| last.group == group.as_str()) {
+            Some(last) => last.tests.push(test),
+            None => self.groups.push(GroupReadiness { group: group.to_string(), last_ran_ms: None, tests: vec![test] }),
+        }
+    }
+}
 
 impl ReadinessWorker {
     /// Starts the thread.
@@ -51,15 +74,17 @@ impl ReadinessWorker {
             .map(drop)
     }
 
-    async fn run(mut self, peers: &DeployService, agent: &AddressAgent, to_loop: &LoopSender) {
+    async fn run(mut self, peers: &DeployService, agent: &Arc<AddressAgent>, to_loop: &LoopSender) {
         let (mut due_at, mut requesters) = (Instant::now(), Vec::new());
         // The health is degraded until the first results are reported, so the first round begins without a delay.
-        let (mut reported, mut settle_time): (Option<Failures>, _) = (None, Duration::ZERO);
+        let (mut reported, mut settle_time): (Option<FailedTests>, _) = (None, Duration::ZERO);
         let mut reasons = ReasonFilter::new(String::new(), due_at.into_std());
+        let mut hung_threads: Vec<JoinHandle<()>> = Vec::new();
         loop {
             tokio::select! {
                 () = tokio::time::sleep_until(due_at) => {}
                 Some(requester) = self.requests.recv() => requesters.push(requester),
+                Some(_) = async { Some(hung_threads.last_mut()?.await) } => drop(hung_threads.pop()),
                 Ok(()) = self.inputs.changed() => {
                     due_at = due_at.min(Instant::now() + settle_time);
                     continue;
@@ -67,20 +92,22 @@ impl ReadinessWorker {
             }
 
             let (inputs, began_at) = (self.inputs.borrow_and_update().clone(), Instant::now());
-            let results = tokio::select! {
-                results = round::test_groups(&inputs, peers, agent) => Some(results),
-                Ok(()) = self.inputs.changed() => None,
-            };
-            let Some(results) = results.filter(|_| !self.inputs.has_changed().unwrap_or(false)) else {
+            let results = self.run_round(&inputs, peers, agent).await;
+            if results.hung_thread.is_none() && self.inputs.has_changed().unwrap_or(false) {
                 settle_time = (settle_time * 2).clamp(FIRST_RETRY_TIME, SETTLE_TIME);
                 due_at = Instant::now() + settle_time;
                 continue;
-            };
+            }
 
             let previous = reported.take();
             reported = inputs.remote_groups.map(|remote| current_failures(&results, previous.as_ref(), &remote));
             settle_time = if reported.is_some() { SETTLE_TIME } else { Duration::ZERO };
-            due_at = Instant::now() + pause_after_round(began_at.elapsed(), previous.as_ref(), reported.as_ref());
+            // A thread may hang for ever, even after the repair. The pause doubles with each one, which bounds their number.
+            hung_threads.retain(|thread| !thread.is_finished());
+            let factor = if results.hung_thread.is_some() { 1 << hung_threads.len().min(16) } else { 1 };
+            hung_threads.extend(results.hung_thread);
+            due_at =
+                Instant::now() + pause_after_round(began_at.elapsed(), previous.as_ref(), reported.as_ref()) * factor;
             let is_new = previous.as_ref().map(failed_groups) != reported.as_ref().map(failed_groups);
             let (text, now) = (format!("{reported:?}"), Instant::now().into_std());
             if is_new {
@@ -89,21 +116,63 @@ impl ReadinessWorker {
             if is_new || reasons.record_reason(text, now) {
                 to_loop.send_input(reported.clone().map_or(Input::ReadinessUnknown, Input::Readiness));
             }
-            requesters.drain(..).for_each(|requester| drop(requester.send(results.clone())));
+            requesters.drain(..).for_each(|requester| drop(requester.send(results.groups.clone())));
+        }
+    }
+
+    /// Runs a round on another thread, until it has ended, a test has hung, or the inputs have changed.
+    async fn run_round(&self, inputs: &TestInputs, peers: &DeployService, agent: &Arc<AddressAgent>) -> RoundResults {
+        let (sender, mut progress) = mpsc::unbounded_channel();
+        let (inputs, mut changes, peers, agent) = (inputs.clone(), self.inputs.clone(), peers.clone(), agent.clone());
+        let thread = spawn_blocking(move || {
+            Handle::current().block_on(async {
+                tokio::select! {
+                    () = round::test_groups(&inputs, &peers, &agent, &sender) => {}
+                    Ok(()) = changes.changed() => {}
+                    () = sender.closed() => {}
+                }
+            })
+        });
+
+        let (mut results, mut current) = (RoundResults::default(), None);
+        loop {
+            match (tokio::time::timeout(HANG_TIME, progress.recv()).await, &current) {
+                (Ok(None), _) => return results,
+                (Ok(Some(Progress::Began(group, subject))), _) => current = Some((group, subject)),
+                (Ok(Some(Progress::Ended(test, fault))), Some((group, _))) => results.add(group, test, fault),
+                (Err(_), Some((group, subject))) => {
+                    let reason = format!(
+                        "the test of {subject} has not ended within {HANG_TIME:?}; a file system may be hanging"
+                    );
+                    results.add(
+                        group,
+                        ReadinessTest::new(subject, Err(ReadinessError::Failed(reason))),
+                        TestFault::Node,
+                    );
+                    return RoundResults { hung_thread: Some(thread), ..results };
+                }
+                (_, None) => {}
+            }
         }
     }
 }
 
-/// Returns the failures of a round, and the earlier failures of the groups that are stopping or starting.
-fn current_failures(results: &[GroupReadiness], previous: Option<&Failures>, remote: &RemoteGroups) -> Failures {
-    let kept = previous.into_iter().flatten().filter(|(group, _)| remote.changing.contains(*group));
-    let found = results.iter().filter_map(|result| Some((result.group.as_str().into(), result.failure()?.to_owned())));
-    kept.map(|(group, reason)| (group.clone(), reason.clone())).chain(found).collect()
+/// Returns the failures of a round, and the earlier ones of the groups that are stopping or starting, or that a hang has left untested.
+fn current_failures(results: &RoundResults, previous: Option<&FailedTests>, remote: &RemoteGroups) -> FailedTests {
+    let is_skipped = |group: &GroupId| {
+        results.hung_thread.is_some()
+            && remote.running.contains_key(group)
+            && results.groups.iter().all(|it| it.group != group.as_str())
+    };
+    let kept = previous.into_iter().flatten().filter(|(group, (fault, _))| {
+        *fault != TestFault::Service && (remote.changing.contains(*group) || is_skipped(group))
+    });
+    kept.chain(&results.failures).map(|(group, failure)| (group.clone(), failure.clone())).collect()
 }
 
 /// Returns the time until the next round.
-fn pause_after_round(duration: Duration, previous: Option<&Failures>, current: Option<&Failures>) -> Duration {
-    let failed = || current.into_iter().flat_map(Failures::keys);
+fn pause_after_round(duration: Duration, previous: Option<&FailedTests>, current: Option<&FailedTests>) -> Duration {
+    let failed = || current.into_iter().flat_map(FailedTests::keys);
     if failed().any(|group| previous.is_none_or(|previous| !previous.contains_key(group))) {
         return PAUSE_AFTER_NEW_FAILURE;
     }
@@ -111,8 +180,8 @@ fn pause_after_round(duration: Duration, previous: Option<&Failures>, current: O
     (duration * PAUSE_FACTOR).clamp(MIN_PAUSE, max_pause)
 }
 
-fn failed_groups(failures: &Failures) -> Vec<&GroupId> {
-    failures.keys().collect()
+fn failed_groups(failures: &FailedTests) -> Vec<(&GroupId, TestFault)> {
+    failures.iter().map(|(group, (fault, _))| (group, *fault)).collect()
 }
 
 /// Reports the agents that this node lacks, after each reload and periodically, because a package can be removed at any time.
@@ -120,7 +189,9 @@ async fn report_missing_agents(mut inputs: watch::Receiver<TestInputs>, to_loop:
     let mut reported = BTreeSet::new();
     while inputs.has_changed().is_ok() {
         let TestInputs { config, scripts, .. } = inputs.borrow().clone();
-        let missing = drivers::missing_agents(&config, &LocalEnvironment::new(&scripts.ha_dir));
+        let tested = config.clone();
+        let search = spawn_blocking(move || drivers::missing_agents(&tested, &LocalEnvironment::new(&scripts.ha_dir)));
+        let Ok(missing) = search.await else { return };
         for resource in missing.difference(&reported).cloned() {
             tracing::warn!(
                 "{resource} cannot start on this node: its script is not installed here, or its unit is masked"
