@@ -3,7 +3,8 @@
 
 use crate::fence;
 use crate::testbed::{ADDRESS_LINE, ECHO_PORT, TIMEOUT, Testbed, programs};
-use hearth_api::{Reply, Request};
+use crate::three::start_three_nodes;
+use hearth_api::{FileOperation, FileResult, Reply, Request};
 use hearth_lab::{ConfigFiles, Net, wait_until};
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
@@ -59,6 +60,139 @@ fn parse_steps(output: &Output) -> Vec<(String, Option<String>, Option<String>)>
     report["steps"].as_array().unwrap().iter().map(step).collect()
 }
 
+/// Returns for each step whether its wait was partly measured on the owner.
+fn measured_on_owner(output: &Output) -> Vec<bool> {
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    report["steps"].as_array().unwrap().iter().map(|step| step["measured_on_owner"] == true).collect()
+}
+
+/// Returns the names of the steps that have failed.
+fn failed_steps(output: &Output) -> Vec<String> {
+    parse_steps(output).into_iter().filter_map(|(step, error, _)| error.map(|_| step)).collect()
+}
+
+/// Runs a drill that needs no ssh on any node.
+fn run_drill_on(testbed: &Testbed, node: &str, args: &[&str]) -> Output {
+    let args = [&["drill", "10.77.0.50", "--yes", "--json", "--keep", "/mnt/drills"], args].concat();
+    testbed.cluster.run_hearth(node, &args).unwrap()
+}
+
+/// Installs a firewall that applies `verdict` to a TCP port, but lets the node reach itself, as most firewalls do.
+fn block_clients(testbed: &Testbed, node: &str, port: u16, verdict: &str) {
+    let rules = format!(
+        "table inet firewall {{ chain input {{ type filter hook input priority 0; iif lo accept; tcp dport {port} {verdict}; }}; }}"
+    );
+    testbed.cluster.lab.host(node).unwrap().run(&["nft", &rules]).unwrap();
+}
+
+/// Harm: the drill passes on a node that serves no client, because its own client connects over loopback.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn drill_finds_the_firewall_of_the_backup_node_wherever_it_is_started() {
+    let testbed = Testbed::start_with_group("");
+    let healthy = run_drill_on(&testbed, "b", &["--port", "80"]);
+    assert!(healthy.status.success(), "{healthy:?}");
+
+    for (node, verdict) in [("b", "reject with tcp reset"), ("a", "drop"), ("b", "drop")] {
+        testbed.wait_until_settled("a");
+        block_clients(&testbed, "b", 80, verdict);
+        let output = run_drill_on(&testbed, node, &["--port", "80"]);
+        assert_eq!(output.status.code(), Some(1), "{verdict}, on {node}: {output:?}");
+        assert_eq!(failed_steps(&output)[0], "move", "{verdict}, on {node}: {output:?}");
+        testbed.cluster.lab.host("b").unwrap().run(&["nft", "delete table inet firewall"]).unwrap();
+    }
+}
+
+/// Harm: the group returns to a node that serves no client, and the drill reports success.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn drill_on_the_owner_verifies_the_way_back() {
+    // The firewall closes once the group has left.
+    let script = "#!/bin/sh\ncase $1 in\nstart) touch /run/on ;;\nstatus) [ -e /run/on ] && echo running || exit 3 ;;\n\
+                  stop) [ ! -e /run/on ] || [ ! -e /mnt/rules ] || nft -f /mnt/rules; rm -f /run/on ;;\nesac\n";
+    let mut files = ConfigFiles { haresources: "a 10.77.0.50/24/eth0 site\n".into(), ..ConfigFiles::default() };
+    files.scripts.push(("site".into(), script.into()));
+    let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
+    let rules =
+        "table inet site { chain input { type filter hook input priority 0; iif eth0 tcp dport 694 drop; }; }\n";
+    std::fs::write(testbed.cluster.lab.host_dir("a").join("rules"), rules).unwrap();
+
+    let output = run_drill_on(&testbed, "a", &[]);
+    assert_eq!((output.status.code(), failed_steps(&output)), (Some(1), vec!["back".to_owned()]), "{output:?}");
+
+    // Now the owner is unreachable from the beginning.
+    testbed.wait_until_settled("a");
+    let output = run_drill_on(&testbed, "a", &[]);
+    let text = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.code() == Some(2) && text.contains("does not respond to another node"), "{output:?}");
+}
+
+/// Harm: a pair's cable drill trusts the backup node's own view, although that node serves no client.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn cable_drill_finds_the_firewall_of_the_backup_node() {
+    let testbed = Testbed::start_with_address("ping 10.77.0.1\ndeadping 500ms\n");
+    block_clients(&testbed, "b", 694, "drop");
+    let output = run_drill(&testbed, &["--cable", "eth0", "--seconds", "3"]);
+    let failed = failed_steps(&output);
+    assert!(failed.contains(&"move".into()) && failed.contains(&"cable".into()), "{output:?}");
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn third_node_measures_while_the_owner_is_disconnected() {
+    let testbed = start_three_nodes(None, "ping 10.77.0.1\ndeadping 500ms\n");
+    let output = run_drill(&testbed, &["--cable", "eth0", "--seconds", "6"]);
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(measured_on_owner(&output), [false; 4], "{output:?}");
+
+    testbed.wait_until_settled("a");
+    block_clients(&testbed, "c", 694, "drop");
+    let output = run_drill_on(&testbed, "c", &[]);
+    assert_eq!((output.status.code(), failed_steps(&output)[0].as_str()), (Some(1), "move"), "{output:?}");
+}
+
+/// Harm: operators need root for a drill, or can run the programs of the readiness tests on a peer.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_member_of_haclient_may_have_a_peer_measure_but_not_run_programs() {
+    let testbed = Testbed::start_with_address("");
+    let host = testbed.cluster.lab.host("a").unwrap();
+    // The user may have no access to the directory of the build.
+    let prepare = "echo haclient:x:7002: >/mnt/group && mount --bind /mnt/group /etc/group && touch /mnt/hearth && \
+                   mount --bind \"$0\" /mnt/hearth && chmod a+rX /mnt";
+    host.run(&["sh", "-c", prepare, env!("CARGO_BIN_EXE_hearth")]).unwrap();
+    let drill = |args: &[&str]| {
+        let user = ["--reuid=7002", "--regid=7002", "--clear-groups", "/mnt/hearth", "drill"];
+        host.command("setpriv").args(user).args(args).output().unwrap()
+    };
+
+    let output = drill(&["10.77.0.50", "--yes", "--keep", "/dev/null"]);
+    assert!(output.status.success(), "{output:?}");
+    let output = drill(&["--dry-run"]);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("only root"), "{output:?}");
+}
+
+/// Harm: a request makes a node connect to a host that is not one of the cluster's virtual IPs.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_peer_probes_only_virtual_ips_and_only_a_few_ports() {
+    let testbed = Testbed::start_with_address("");
+    let probe = |group: &str, port| {
+        let operation = Box::new(FileOperation::ProbeGroup(group.into(), port));
+        match testbed.cluster.request("a", &Request::Files { node: "b".into(), operation }, TIMEOUT).unwrap() {
+            Reply::Files { result } => matches!(*result, FileResult::Probed(_)),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert!(!probe("10.77.0.10", 80) && !probe("IPaddr::10.77.0.10/24/eth0", 80));
+
+    let group = testbed.cluster.status("a").unwrap().groups.remove(0).id;
+    assert!((1..=8).all(|port| probe(&group, port)) && !probe(&group, 9));
+    let has_capacity = wait_until(2 * TIMEOUT, Duration::from_millis(200), || probe(&group, 9).then_some(()));
+    assert!(has_capacity.is_some(), "the probes did not end by themselves");
+}
+
 #[test]
 #[ignore = "needs root: ./run test"]
 fn cable_drill_moves_the_group_to_the_standby_and_back() {
@@ -70,6 +204,7 @@ fn cable_drill_moves_the_group_to_the_standby_and_back() {
         [passed("move", None), passed("back", None), passed("cable", Some("b took over")), passed("back", None)];
     assert_eq!(parse_steps(&output), expected, "{output:?}");
     assert!(output.status.success(), "{output:?}");
+    assert_eq!(measured_on_owner(&output), [false, false, true, false], "{output:?}");
     testbed.wait_until_settled("a");
 
     let timeline = |name| String::from_utf8(testbed.cluster.run_hearth(name, &["timeline"]).unwrap().stdout).unwrap();

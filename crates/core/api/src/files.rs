@@ -188,6 +188,9 @@ pub enum FileOperation {
     Attach(ConfigFiles),
     /// Asks whether the node has installed a version. Answered by [`FileResult::Progress`].
     Progress(u64),
+    /// Starts or continues connecting to this TCP port at the virtual IP of this group. Answered by
+    /// [`FileResult::Probed`]. Members of `haclient` may send it too.
+    ProbeGroup(String, u16),
     /// Lists the key numbers in authkeys. Answered by [`FileResult::Keys`].
     ListKeys,
     /// Carries out one step of the key rotation with this random id.
@@ -246,6 +249,8 @@ pub enum FileResult {
     Running(ConfigFiles),
     /// The node's progress in installing a version.
     Progress(Progress),
+    /// The responses that the node has received from a virtual IP.
+    Probed(ProbeReport),
     /// The results for the groups that could move to the node.
     Readiness(Vec<crate::GroupReadiness>),
     /// Whether the group is listening on the port.
@@ -259,6 +264,28 @@ pub enum FileResult {
         /// Whether the signing key also encrypts.
         encrypts: bool,
     },
+}
+
+/// The responses that a node has received from a TCP port. All times are milliseconds since it began to probe.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ProbeReport {
+    /// The time of this report.
+    pub elapsed_ms: u64,
+    /// The latest periods of responses, oldest first.
+    pub periods: Vec<ResponsePeriod>,
+}
+
+/// A period in which a TCP port has responded in the same way without interruption.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ResponsePeriod {
+    /// The time of the first attempt to connect.
+    pub first_ms: u64,
+    /// The time of the last attempt.
+    pub last_ms: u64,
+    /// True if the connections were accepted, false if they were refused.
+    pub is_accepted: bool,
+    /// True if the probing node had the address itself.
+    pub is_local: bool,
 }
 
 /// The effects that loading a set of valid configuration files would have on one node.

@@ -39,6 +39,7 @@ mod table;
 pub use admin::deploy::receive_frames;
 #[doc(hidden)]
 pub use admin::host_facts::UNFINISHED_MIGRATION_FILE;
+pub use admin::port_probe::PortProbe;
 pub use admin::reload::{try_checks, try_new_checks};
 pub use admin::transaction::{UNRECORDED_COMMENT, poll_until_ok};
 pub use admin::versions::discovery::find_referenced_files as referenced_files;

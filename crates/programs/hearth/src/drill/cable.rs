@@ -144,12 +144,12 @@ impl CableDrill {
 
 impl Drill<'_> {
     /// Disconnects the interface, waits until the cluster is healthy again, and moves the group back if it has failed
-    /// over.
-    pub(super) fn disconnect_cable(&self, cable: &CableDrill) -> Vec<StepOutcome> {
+    /// over. `all_passed` is true if the earlier steps have passed.
+    pub(super) fn disconnect_cable(&self, cable: &CableDrill, all_passed: bool) -> Vec<StepOutcome> {
         let (node, mut owner) = (cable.node.name(), None);
         let text = format!("{} on {node} disconnected for {} s", cable.interface, cable.duration.as_secs());
         let groups_before = self.groups_on(node);
-        let mut outcome = self.run_step("cable", &text, || {
+        let mut outcome = self.run_step_without(all_passed.then_some(node), "cable", &text, || {
             self.require_open_window()?;
             if self.current_owner().as_deref() != Some(node) {
                 bail!("skipped: {node} is not running the group");

@@ -71,7 +71,7 @@ impl Drill<'_> {
     /// Fences the node, and waits until it is a member again.
     pub(super) fn fence_idle_node(&self, idle_node: &IdleNode, all_passed: bool) -> StepOutcome {
         let (name, mut measurements) = (&idle_node.0, Vec::new());
-        let outcome = self.run_step("fenced", &format!("{name} fenced"), || {
+        let outcome = self.run_step_without(all_passed.then_some(name), "fenced", &format!("{name} fenced"), || {
             self.require_open_window()?;
             if !all_passed {
                 bail!("skipped because an earlier step failed");

@@ -37,6 +37,8 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The shortest time for which a step waits for the service to respond again, however low `--allowed` is.
 const MIN_RECOVERY_WAIT: Duration = Duration::from_secs(5);
+/// The verdict if no node without the address was able to measure.
+const UNVERIFIED: &str = "could not be verified";
 
 #[derive(Debug, Args)]
 pub(crate) struct DrillOptions {
@@ -91,6 +93,8 @@ struct StepOutcome {
     waited_ms: Option<u64>,
     /// The reason why the step failed, if it did.
     failure_reason: Option<String>,
+    /// True if the wait was partly measured on the owner, because the step took the only other node away.
+    is_measured_on_owner: bool,
     /// An additional observation that is printed with the result of the step.
     note: Option<String>,
     /// Further measurements in milliseconds, each with the name of its member in JSON.
@@ -115,7 +119,10 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
     }
 
     let group = group?;
-    let address = virtual_ip_of(&status, group)?;
+    let address = status.virtual_ip_of(group).ok_or_else(|| {
+        CliError::new(Exit::Error, format!("{} has no virtual IP to probe", group.label()))
+            .help("choose a group that has one")
+    })?;
     if options.kill && !is_managed_by_systemd() {
         return Err(CliError::new(
             Exit::Error,
@@ -137,7 +144,10 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
     let interrupt = InterruptFlag::catch_signals().map_err(|error| {
         CliError::new(Exit::Error, format!("cannot start the drill: cannot install a signal handler: {error}"))
     })?;
-    let client = ProbeClient::start(address, options.port);
+    let client = ProbeClient::start(socket, &status, group, (address, options.port).into()).map_err(|error| {
+        CliError::new(Exit::Error, format!("nothing was moved, because the service {UNVERIFIED}: {error:#}"))
+            .help("a drill needs a second node that is online and runs the same version of Hearth")
+    })?;
     let drill = Drill { socket, options, group, local_node: &status.local, client, interrupt };
     drill.wait_for_first_response(address)?;
     drill.announce_drill(plan).map_err(|error| {
@@ -146,7 +156,7 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
 
     let mut outcomes = drill.move_away_and_back();
     if let Some(cable) = cable.filter(|_| !drill.interrupt.is_requested()) {
-        outcomes.extend(drill.disconnect_cable(&cable));
+        outcomes.extend(drill.disconnect_cable(&cable, have_all_passed(&outcomes)));
     }
     if options.kill && !drill.interrupt.is_requested() {
         outcomes.push(drill.kill_daemon());
@@ -155,17 +165,17 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
         outcomes.extend(drill.test_fence_devices(&status));
     }
     if let Some(standby) = standby.filter(|_| !drill.interrupt.is_requested()) {
-        let all_passed = outcomes.iter().all(|outcome| outcome.failure_reason.is_none());
-        outcomes.push(drill.fence_idle_node(&standby, all_passed));
+        outcomes.push(drill.fence_idle_node(&standby, have_all_passed(&outcomes)));
     }
 
     let previous_steps = read_previous_steps(&options.keep, &group.id, options.port);
     let mut record = results_json(&status, group, &outcomes);
     record["port"] = json!(options.port);
     record["served"] = json!(drill.client.has_reached_service());
+    record["measured_from"] = json!(drill.client.node_names());
     let save_result = append_results(&options.keep, &record);
 
-    let passed = outcomes.iter().all(|outcome| outcome.failure_reason.is_none());
+    let passed = have_all_passed(&outcomes);
     let verdict = if passed { "all steps passed" } else { "not all steps passed" };
     let ending =
         if drill.interrupt.is_requested() { "interrupted.".to_owned() } else { format!("finished, {verdict}.") };
@@ -175,7 +185,7 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
     if options.json {
         write_stdout(&format!("{record:#}\n"))?;
     } else {
-        let mut text = render_results(&outcomes, &previous_steps, save_result, &status.local, style);
+        let mut text = render_results(&outcomes, &previous_steps, save_result, &drill.client.node_names(), style);
         if !drill.client.has_reached_service() {
             text += &format!(
                 "Port {} is closed, so only the virtual IP was measured. Use --port to name the port of the service.\n",
@@ -202,7 +212,7 @@ struct Drill<'a> {
 }
 
 impl Drill<'_> {
-    /// Waits until the client gets a response. Without one, nothing could be measured.
+    /// Waits until the owner responds to another node. Otherwise, nothing could be measured.
     fn wait_for_first_response(&self, address: IpAddr) -> Result<(), CliError> {
         let started = Instant::now();
         while !self.client.has_response_since(started) {
@@ -210,7 +220,10 @@ impl Drill<'_> {
                 return Err(CliError::new(Exit::Negative, "interrupted: nothing was moved"));
             }
             if started.elapsed() > RESPONSE_TIMEOUT {
-                let text = format!("{address} does not respond to this node on port {}", self.options.port);
+                let reason = self.client.blind_spot(started).unwrap_or_else(|| {
+                    format!("{address} does not respond to another node on port {}", self.options.port)
+                });
+                let text = format!("nothing was moved, because the service {UNVERIFIED}: {reason}");
                 return Err(
                     CliError::new(Exit::Error, text).help("choose a port that no firewall blocks, such as --port 80")
                 );
@@ -290,8 +303,7 @@ impl Drill<'_> {
             let started = Instant::now();
             loop {
                 let status = fetch_status(self.socket, RESPONSE_TIMEOUT);
-                // Remote clients are interrupted if the restart takes longer than the lease. The local client cannot
-                // see that, because the address still answers its own node.
+                // Clients are interrupted if the restart takes longer than the lease, so the margin is of interest.
                 downtime = downtime.or(status.is_ok().then(|| started.elapsed()));
                 if status.is_ok_and(|status| status.is_free_of_faults()) {
                     return Ok(());
@@ -317,6 +329,7 @@ impl Drill<'_> {
                 text: format!("fence devices of {}", node.name),
                 waited_ms: None,
                 failure_reason: result.err().map(|error| format!("{error:#}")),
+                is_measured_on_owner: false,
                 note: None,
                 measurements: Vec::new(),
             }
@@ -343,44 +356,57 @@ impl Drill<'_> {
 
     /// Runs `action` as a step, and measures the longest interruption that it causes.
     fn run_step(&self, step: &'static str, text: &str, action: impl FnOnce() -> anyhow::Result<()>) -> StepOutcome {
-        let started = Instant::now();
+        self.run_step_without(None, step, text, action)
+    }
+
+    /// Runs a step during which the node `absent` cannot measure. If that is the only peer, the wait can only be
+    /// measured on the local node, even while it is the owner. The caller must therefore name the node only if an earlier
+    /// step has shown that the local node serves it. The step still fails unless it ends with a response to another node.
+    fn run_step_without(
+        &self,
+        absent: Option<&str>,
+        step: &'static str,
+        text: &str,
+        action: impl FnOnce() -> anyhow::Result<()>,
+    ) -> StepOutcome {
+        let (client, started) = (&self.client, Instant::now());
         let mut failure_reason = action().err().map(|error| format!("{error:#}"));
         // The interruption lasts until the next response. Waiting beyond the limit would only delay the move back.
         let (finished, limit) = (Instant::now(), Duration::from_millis(self.options.allowed).max(MIN_RECOVERY_WAIT));
-        while !self.client.has_response_since(finished) && finished.elapsed() < limit {
+        while !(client.is_current(finished) && client.has_response_since(finished)) && finished.elapsed() < limit {
             std::thread::sleep(Duration::from_millis(10));
         }
 
-        let waited_ms = self.client.longest_gap(started).as_millis() as u64;
-        if waited_ms > self.options.allowed {
-            failure_reason.get_or_insert(format!("the limit is {} ms", self.options.allowed));
+        let is_serving = client.has_response_since(finished);
+        let trusts_local = is_serving && client.node_names()[1..].iter().all(|peer| Some(peer.as_str()) == absent);
+        let longest_gap_ms = |trusts_local| client.longest_gap(started, finished, trusts_local).as_millis() as u64;
+        let waited_ms = longest_gap_ms(trusts_local);
+        if waited_ms > self.options.allowed || !is_serving {
+            failure_reason.get_or_insert(match client.blind_spot(finished) {
+                Some(reason) => format!("the service {UNVERIFIED}: {reason}"),
+                None => format!("the limit is {} ms", self.options.allowed),
+            });
         }
         StepOutcome {
             step,
             text: text.to_owned(),
             waited_ms: Some(waited_ms),
             failure_reason,
+            is_measured_on_owner: trusts_local && waited_ms < longest_gap_ms(false),
             note: None,
             measurements: Vec::new(),
         }
     }
 }
 
+fn have_all_passed(outcomes: &[StepOutcome]) -> bool {
+    outcomes.iter().all(|outcome| outcome.failure_reason.is_none())
+}
+
 /// Returns true if systemd manages hearthd, and so would restart it after it is killed.
 fn is_managed_by_systemd() -> bool {
     let result = Command::new("systemctl").args(["is-active", "--quiet", "hearthd"]).status();
     result.is_ok_and(|status| status.success())
-}
-
-/// Returns the first virtual IP of a group. If a script manages it, only the resource id shows the
-/// address, as in `IPaddr::10.0.0.50/24/eth0`.
-fn virtual_ip_of(status: &Status, group: &GroupView) -> Result<IpAddr, CliError> {
-    let from_id = |id: &String| id.rsplit("::").next()?.split('/').next()?.parse().ok();
-    let address = status.group_members(group).find_map(|member| member.address);
-    address.or_else(|| group.resources.iter().find_map(from_id)).ok_or_else(|| {
-        CliError::new(Exit::Error, format!("{} has no virtual IP to probe", group.label()))
-            .help("choose a group that has one")
-    })
 }
 
 /// Describes what the drill will do. `cable` and `fence` are the descriptions of those optional steps.
@@ -409,9 +435,10 @@ fn confirm_drill(plan: &str, options: &DrillOptions) -> Result<(), CliError> {
 
 fn results_json(status: &Status, group: &GroupView, outcomes: &[StepOutcome]) -> Value {
     let step = |outcome: &StepOutcome| {
-        let StepOutcome { step, text, waited_ms, failure_reason, note, measurements } = outcome;
+        let StepOutcome { step, text, waited_ms, failure_reason, is_measured_on_owner, note, measurements } = outcome;
         let mut step_json =
             json!({"step": step, "text": text, "waited_ms": waited_ms, "trouble": failure_reason, "note": note});
+        step_json["measured_on_owner"] = json!(is_measured_on_owner);
         measurements.iter().for_each(|(key, ms)| step_json[*key] = json!(ms));
         step_json
     };
@@ -436,7 +463,7 @@ fn render_results(
     outcomes: &[StepOutcome],
     previous_steps: &[Value],
     save_result: std::io::Result<()>,
-    local_node: &str,
+    measuring_nodes: &[String],
     style: &OutputStyle,
 ) -> String {
     let mut page = Page::new(style);
@@ -451,6 +478,9 @@ fn render_results(
         };
         if let Some(waited) = outcome.waited_ms {
             page.push(&format!(", clients waited {}{}", format_duration_ms(waited), previous_text("waited_ms")));
+        }
+        if outcome.is_measured_on_owner {
+            page.push(" as seen by the owner");
         }
         for (key, ms) in &outcome.measurements {
             page.push(&format!(
@@ -469,7 +499,8 @@ fn render_results(
         page.end_line();
     }
 
-    page.push_line(Tone::Dim, &format!("Measured from {local_node}, with a resolution of about 35 ms."));
+    let nodes = measuring_nodes.join(" and ");
+    page.push_line(Tone::Dim, &format!("Measured from {nodes}, with a resolution of about 35 ms."));
     if let Err(error) = save_result {
         page.push_line(Tone::Warn, &format!("The results could not be saved: {error}"));
     }

@@ -13,7 +13,7 @@ use crate::messages::LoopSender;
 use crate::os::{clock, sys};
 use crate::secrets;
 use clients::ControlClients;
-use hearth_api::{ChangeSource, Reply, Request, TimelineEvent};
+use hearth_api::{ChangeSource, FileOperation, Reply, Request, TimelineEvent};
 use hearth_controller::Input;
 use hearth_types::Timestamp;
 use jiff::tz::TimeZone;
@@ -296,12 +296,13 @@ fn is_read_only(request: &Request) -> bool {
 }
 
 /// Returns true for the requests of `hearth apply`. They change files on other nodes, which is equivalent to root
-/// access on every node.
+/// access on every node. The probe of a drill only connects to a virtual IP.
 fn changes_files(request: &Request) -> bool {
     match request {
         Request::AsDrill { order } => changes_files(order),
         Request::Change { change } => !matches!(change.source, ChangeSource::Resources { .. }),
-        _ => matches!(request, Request::Files { .. } | Request::CommitVersion { .. }),
+        Request::Files { operation, .. } => !matches!(**operation, FileOperation::ProbeGroup(..)),
+        _ => matches!(request, Request::CommitVersion { .. }),
     }
 }
 

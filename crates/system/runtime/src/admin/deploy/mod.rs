@@ -9,6 +9,7 @@ pub use rpc::receive_frames;
 
 use super::main_request::MainRequest;
 use crate::admin::control::clients::ControlClients;
+use crate::admin::port_probe::PortProbe;
 use crate::admin::reload::{ConfigEdit, ReloadJob, ReloadOutcome};
 use crate::admin::versions::comments::read_with_known_comments;
 use crate::admin::versions::edit::config_files;
@@ -17,17 +18,21 @@ use crate::admin::versions::{referenced, variants};
 use crate::config::setup::Directories;
 use crate::messages::LoopSender;
 use crate::resources::readiness::ReadinessTester;
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow, bail, ensure};
 use hearth_api::{ConfigFiles, FileOperation, FileResult, KeyStep, Progress, Reply, Request};
 use hearth_config::{Config, KeyMethod, Keys, Sources};
 use hearth_types::NodeName;
 use rpc::Rpc;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 /// The error for a request or response that cannot be decoded.
 const OTHER_VERSION: &str = "that node runs a different version of hearthd";
+/// The number of ports that this node probes for drills at the same time. Each has a thread.
+const MAX_PROBES: usize = 8;
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The service that distributes and installs configuration files. Clones share their state.
 #[derive(Clone)]
@@ -60,6 +65,8 @@ struct DeployState {
     /// The id of the most recently started key rotation. Steps of an earlier rotation are rejected, so that two
     /// rotations cannot interleave.
     rotation_id: Option<u64>,
+    /// The probes of drills, by group and port.
+    probes: BTreeMap<(String, u16), PortProbe>,
 }
 
 impl DeployService {
@@ -80,6 +87,7 @@ impl DeployService {
             target_version: None,
             install_error: None,
             rotation_id: None,
+            probes: BTreeMap::new(),
         });
         let (local, install_lock) = (config.cluster.local.clone(), tokio::sync::Mutex::default());
         let directories = directories.clone();
@@ -224,6 +232,7 @@ impl DeployService {
                 let failure = state.install_error.clone().filter(|_| state.target_version == Some(id));
                 Ok(FileResult::Progress(failure.map_or(Progress::Pending, Progress::Failed)))
             }
+            FileOperation::ProbeGroup(group, port) => self.probe_group((group, port)).await,
             FileOperation::ListKeys => {
                 let keys = &self.state().keys;
                 let encrypts = keys.keys.get(&keys.signing).is_some_and(|key| key.method == KeyMethod::AesSiv);
@@ -242,6 +251,26 @@ impl DeployService {
                 self.0.readiness.run_check(&group, &name).await.map(FileResult::CheckPassed)
             }
         }
+    }
+
+    /// Returns the report of the probe for a group and a port, and starts that probe if it is not running.
+    async fn probe_group(&self, key: (String, u16)) -> anyhow::Result<FileResult> {
+        self.state().probes.retain(|_, probe| probe.is_running());
+        if let Some(probe) = self.state().probes.get(&key) {
+            return Ok(FileResult::Probed(probe.read_report()));
+        }
+
+        // This node looks the address up itself, so that no request can make it connect to any other host.
+        let reply = self.query_controller(Request::Status, "drill".into(), STATUS_TIMEOUT).await;
+        let Some(Reply::Status { status }) = reply else { bail!(NOT_RESPONDING) };
+        let group = status.groups.iter().find(|group| group.id == key.0);
+        let address =
+            group.and_then(|group| status.virtual_ip_of(group)).context("it knows no virtual IP of that group")?;
+
+        let probes = &mut self.state().probes;
+        ensure!(probes.len() < MAX_PROBES, "it is measuring for {MAX_PROBES} other drills");
+        let probe = PortProbe::start((address, key.1).into())?;
+        Ok(FileResult::Probed(probes.entry(key).or_insert(probe).read_report()))
     }
 
     /// Returns the running files, or those of an installed version that is waiting for a restart.
