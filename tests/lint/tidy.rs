@@ -25,6 +25,7 @@ const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[];
 /// polls something without events, or when the duration itself is under test.
 const TESTS_ALLOWED_TO_SLEEP: &[(&str, &str)] = &[
     ("crates/system/agents/tests/reaper.rs", "polls /proc until a deadline"),
+    ("crates/system/agents/tests/agents/checks.rs", "delays the responses of a slow server"),
     ("crates/system/agents/tests/agents/scripts.rs", "polls /proc until a deadline"),
     ("crates/system/agents/tests/agents/support.rs", "polls a script's file until a deadline"),
     ("tests/namespaces/browser/driver.rs", "polls a page until a deadline"),
