@@ -1,7 +1,6 @@
 //! Determines whether a script's service is running, from its status, its processes, its unit and its record.
 
 use super::record::{ServiceRecord, StatusQuality, record_path};
-use super::service::UnitSnapshot;
 use super::state::{self, UnitState};
 use super::status::{self, StatusResponse, StatusVerdict};
 use super::{ActionSupport, CallingConvention, NOT_INSTALLED, ScriptOperation, ocf};
@@ -133,7 +132,7 @@ impl ScriptOperation<'_> {
         }
 
         // A status that calls systemctl reports "stopped" during a restart, and when systemctl fails.
-        let is_running = |unit: &UnitState| unit.is_running_service() || (unit.has_job && unit.has_been_active);
+        let is_running = |unit: &UnitState| unit.is_running_service() || (unit.has_job && unit.has_been_active());
         let is_running = outcome == OpOutcome::Ok || snapshot.all().any(is_running);
         service.adopt(&snapshot.unit, is_running).await?;
         if is_running {
@@ -301,19 +300,11 @@ impl ScriptOperation<'_> {
             timeout = deadline.saturating_duration_since(Instant::now());
             let is_stale = snapshot.all().any(|unit| unit.changed_at >= started_at);
             if !is_stale || attempts == STATUS_ATTEMPTS || timeout.is_zero() {
-                let failure = self.describe_failed_part(&snapshot).filter(|_| outcome == OpOutcome::Ok);
+                let failure = snapshot.describe_loss_of_all_parts().filter(|_| outcome == OpOutcome::Ok);
                 return Ok(failure.map_or(outcome, |message| OpOutcome::Failed { code: None, message }));
             }
             attempts += 1;
         }
-    }
-
-    /// Describes a failed part of the script's unit, if no other part is active. A unit that only starts others, as Debian's
-    /// postgresql.service, stays active when they fail.
-    pub(super) fn describe_failed_part(&self, UnitSnapshot { unit, parts }: &UnitSnapshot) -> Option<String> {
-        let has_no_active_part = unit.is_active() && !parts.iter().any(UnitState::is_active);
-        let part = parts.iter().find(|part| has_no_active_part && part.state == "failed" && !part.has_job)?;
-        Some(format!("{}, which {} starts, {}", part.name, self.request.resource.agent, part.describe_exit()))
     }
 
     /// Runs the status action for a monitor. A shell error is a fault of the script and not of the service, which a

@@ -41,6 +41,26 @@ impl UnitSnapshot {
     pub(super) fn all(&self) -> impl Iterator<Item = &UnitState> {
         std::iter::once(&self.unit).chain(&self.parts)
     }
+
+    /// Describes a part that has failed, or that has stopped although the unit only starts others. Such a unit, as Debian's
+    /// postgresql.service or a target, stays active without its parts.
+    pub(super) fn describe_lost_part(&self) -> Option<String> {
+        let has_running_part = self.parts.iter().any(UnitState::is_running_service);
+        self.parts.iter().filter(|part| !part.has_job).find_map(|part| {
+            let is_needed = !(self.unit.is_running_service() || (has_running_part && part.may_be_finished_job()));
+            let event = match part.state.as_str() {
+                "failed" => part.describe_exit(),
+                _ if is_needed && part.has_stopped_under(&self.unit) => "has stopped".to_owned(),
+                _ => return None,
+            };
+            Some(format!("{}, which is part of {}, {event}", part.name, self.unit.name))
+        })
+    }
+
+    /// Describes a lost part of an active unit, but only if no other part is active.
+    pub(super) fn describe_loss_of_all_parts(&self) -> Option<String> {
+        self.describe_lost_part().filter(|_| self.unit.is_active() && !self.parts.iter().any(UnitState::is_active))
+    }
 }
 
 impl SystemdService {

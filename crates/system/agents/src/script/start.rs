@@ -172,7 +172,7 @@ async fn verify_start(operation: &ScriptOperation<'_>, deadline: Instant, cancel
 
         if response.verdict == StatusVerdict::Running {
             if let Some(service) = &operation.service
-                && let Some(message) = operation.describe_failed_part(&service.snapshot().await?)
+                && let Some(message) = service.snapshot().await?.describe_loss_of_all_parts()
             {
                 return Ok(ineffective_start_outcome(&message));
             }

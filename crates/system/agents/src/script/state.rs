@@ -9,11 +9,12 @@ use std::io;
 use std::time::Duration;
 
 /// The systemd properties from which a [`UnitState`] is built.
-pub(super) const UNIT_PROPERTIES: [&str; 23] = [
+pub(super) const UNIT_PROPERTIES: [&str; 26] = [
     "Id",
     "LoadState",
     "ActiveState",
     "SubState",
+    "Type",
     "Result",
     "Job",
     "ControlGroup",
@@ -22,6 +23,8 @@ pub(super) const UNIT_PROPERTIES: [&str; 23] = [
     "ExecMainStatus",
     "StateChangeTimestampMonotonic",
     "ActiveEnterTimestampMonotonic",
+    "ActiveExitTimestampMonotonic",
+    "ExecMainExitTimestampMonotonic",
     "TriggeredBy",
     "After",
     "Wants",
@@ -46,14 +49,20 @@ pub(super) struct UnitState {
     pub state: String,
     /// The unit's `SubState`, such as `running`, `exited` or `auto-restart`.
     sub_state: String,
+    /// The `Type` of a service, such as `simple` or `forking`.
+    service_type: String,
     /// The unit's `Result`, such as `success` or `exit-code`.
     result: String,
     /// The exit of the main process, as `si_code` and `si_status` of waitid(2).
     main_exit: (String, String),
     /// Whether a start, stop, restart or reload is queued or in progress.
     pub has_job: bool,
-    /// Whether the unit has been active since systemd loaded it.
-    pub has_been_active: bool,
+    /// The time at which the unit last became active; zero if it has not been active since systemd loaded it.
+    activated_at: Duration,
+    /// The time at which the unit last ceased to be active, or zero.
+    deactivated_at: Duration,
+    /// The time at which the main process last exited, or zero.
+    main_exited_at: Duration,
     /// The time of the last state change on the clock of [`monotonic_now`].
     pub changed_at: Duration,
     /// The control group, from the top of the hierarchy; empty if none is in use.
@@ -65,7 +74,8 @@ pub(super) struct UnitState {
     pub after: Vec<String>,
     /// Units that systemd stops together with this one.
     pub stopped_with: Vec<String>,
-    started_with: Vec<String>,
+    /// Units that systemd starts together with this one.
+    pub started_with: Vec<String>,
     consists_of: Vec<String>,
     /// Whether `TimeoutStartSec=` and `TimeoutStopSec=` are `infinity`.
     is_unlimited: (bool, bool),
@@ -88,6 +98,7 @@ impl UnitState {
                 "LoadState" => unit.load_state = first,
                 "ActiveState" => unit.state = first,
                 "SubState" => unit.sub_state = first,
+                "Type" => unit.service_type = first,
                 "Result" => unit.result = first,
                 "Job" => unit.has_job = number != 0,
                 "ControlGroup" => unit.cgroup = first,
@@ -95,7 +106,9 @@ impl UnitState {
                 "ExecMainCode" => unit.main_exit.0 = first,
                 "ExecMainStatus" => unit.main_exit.1 = first,
                 "StateChangeTimestampMonotonic" => unit.changed_at = Duration::from_micros(number),
-                "ActiveEnterTimestampMonotonic" => unit.has_been_active = number != 0,
+                "ActiveEnterTimestampMonotonic" => unit.activated_at = Duration::from_micros(number),
+                "ActiveExitTimestampMonotonic" => unit.deactivated_at = Duration::from_micros(number),
+                "ExecMainExitTimestampMonotonic" => unit.main_exited_at = Duration::from_micros(number),
                 "TimeoutStartUSec" => unit.is_unlimited.0 = number == u64::MAX || first == "infinity",
                 "TimeoutStopUSec" => unit.is_unlimited.1 = number == u64::MAX || first == "infinity",
                 "TriggeredBy" => unit.triggers = values,
@@ -169,6 +182,26 @@ impl UnitState {
         self.name.ends_with(".service") && !self.is_down() && self.sub_state != "exited"
     }
 
+    /// Returns true if the unit has been active since systemd loaded it.
+    pub(super) fn has_been_active(&self) -> bool {
+        !self.activated_at.is_zero()
+    }
+
+    /// Returns true for a service that has stopped since `parent` became active, and that no socket or timer will start again.
+    /// A service that was skipped, or is a oneshot, has not been active in that time.
+    pub(super) fn has_stopped_under(&self, parent: &UnitState) -> bool {
+        let is_stopped = self.name.ends_with(".service") && self.is_down() && self.triggers.is_empty();
+        is_stopped && self.deactivated_at > parent.activated_at
+    }
+
+    /// Returns true if the service may be a job that has done its work: it does not announce itself as a daemon, and it exited
+    /// with 0 before anybody asked it to stop.
+    pub(super) fn may_be_finished_job(&self) -> bool {
+        let has_succeeded = self.main_exit.0 == "1" && self.main_exit.1 == "0";
+        let is_plain = matches!(self.service_type.as_str(), "simple" | "exec" | "idle" | "oneshot");
+        is_plain && has_succeeded && self.main_exited_at <= self.deactivated_at
+    }
+
     /// Returns true if the service has died and its own `Restart=` will start it again.
     pub(super) fn awaits_auto_restart(&self) -> bool {
         self.sub_state.starts_with("auto-restart")
@@ -209,7 +242,7 @@ impl UnitState {
         // An exit code that is not the main process's belongs to a stop command.
         let has_stop_failed = self.has_timed_out() || (result == "exit-code" && (code != "1" || status == "0"));
         let is_doubtful = record.is_untraceable() || (record.is_started && resource.holds_data() && has_stop_failed);
-        (self.state == "failed" && self.has_been_active && is_doubtful).then(|| OpOutcome::Failed {
+        (self.state == "failed" && self.has_been_active() && is_doubtful).then(|| OpOutcome::Failed {
             code: None,
             message: format!(
                 "may still be active: the stop command of {name} has failed ({result}); stop the service by hand, then \

@@ -174,7 +174,7 @@ impl UnitOperation<'_> {
         }
         // A stopped unit that has a job and has been active before is in the middle of a restart. A part may also be
         // running although its parent unit is stopped. A probe reports both cases as running.
-        if is_probe && ((unit.has_job && unit.has_been_active) || parts.iter().any(UnitState::is_running_service)) {
+        if is_probe && ((unit.has_job && unit.has_been_active()) || parts.iter().any(UnitState::is_running_service)) {
             return Ok(Some(OpOutcome::Ok));
         }
 
@@ -194,19 +194,13 @@ impl UnitOperation<'_> {
         }))
     }
 
-    /// Evaluates an active unit by its parts. A unit that only starts others, as Debian's postgresql.service, stays active when
-    /// they fail.
-    fn evaluate_parts(&self, UnitSnapshot { unit, parts }: &UnitSnapshot) -> Option<OpOutcome> {
-        let is_stopping = parts.iter().any(|part| part.state == "deactivating");
+    /// Evaluates an active unit by its parts. Returns `None` while a part is stopping.
+    fn evaluate_parts(&self, snapshot: &UnitSnapshot) -> Option<OpOutcome> {
+        let is_stopping = snapshot.parts.iter().any(|part| part.state == "deactivating");
         if is_stopping && self.control.time_left() > self.request.timeout / 2 {
             return None;
         }
-        Some(match parts.iter().find(|part| part.state == "failed" && !part.has_job) {
-            Some(part) => {
-                failure_outcome(format!("{}, which is part of {}, {}", part.name, unit.name, part.describe_exit()))
-            }
-            None => OpOutcome::Ok,
-        })
+        Some(snapshot.describe_lost_part().map_or(OpOutcome::Ok, failure_outcome))
     }
 
     async fn start(&self) -> io::Result<OpOutcome> {

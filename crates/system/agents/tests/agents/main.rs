@@ -25,6 +25,7 @@ mod scripts;
 mod services;
 mod shipped;
 mod time_limits;
+mod umbrella_units;
 mod units;
 mod units_external;
 mod unknown;

@@ -181,7 +181,7 @@ async fn init_script_fails_once_all_parts_of_its_unit_are_down() {
     fs::write(site.file("db@b.service"), "LoadState=loaded\nActiveState=inactive\n").expect("a unit");
     for action in [OpAction::Monitor, OpAction::Start] {
         let error = failure_message(site.run(lsb_request(action, "db")).await);
-        let expected = "db@a.service, which db starts, failed: its main process was killed by signal 9";
+        let expected = "db@a.service, which is part of db.service, failed: its main process was killed by signal 9";
         assert!(error.contains(expected), "{action}: {error}");
     }
 }
