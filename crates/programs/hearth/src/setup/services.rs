@@ -3,6 +3,7 @@
 
 use super::survey::SurveyedNode;
 use crate::error::CliError;
+use hearth_display::shell_quote;
 use std::net::Ipv4Addr;
 
 /// The services that can test their own configuration, each with the program and its arguments.
@@ -15,6 +16,9 @@ const READINESS_TESTS: [(&str, &str); 4] = [
 
 /// The line that the script prints before the first line of the web server's response.
 const RESPONSE_PREFIX: &str = "response ";
+
+/// The shell functions that find a check for a database.
+const DATABASE_SCRIPT: &str = include_str!("database_check.sh");
 
 /// The words that follow the services in haresources.
 #[derive(Debug, Default, PartialEq)]
@@ -41,8 +45,34 @@ fn program_of(test: &str) -> &str {
     test.split("::").next().unwrap_or(test)
 }
 
-/// Looks for the programs of the readiness tests on every node, and requests the start page of a web server there.
+/// Finds the tests of the web servers. If that yields no check, finds one for the first database that allows it.
 pub(super) fn find_tests(nodes: &[SurveyedNode], services: &[String], ip: Ipv4Addr) -> Result<ServiceTests, CliError> {
+    let mut tests = find_web_tests(nodes, services, ip)?;
+    for service in services.iter().filter(|service| !is_web_service(service)) {
+        if tests.check.is_none() {
+            let outputs = nodes.iter().map(|node| node.host.run_script(&database_script(service)));
+            tests.check = choose_database_check(&outputs.collect::<Result<Vec<_>, _>>()?);
+        }
+    }
+    Ok(tests)
+}
+
+/// Returns a script that prints `check` and a command, if `service` is a database for which that command can pass.
+fn database_script(service: &str) -> String {
+    let name = shell_quote(plain_name(service).as_ref());
+    format!("PATH=$PATH:/usr/sbin:/sbin\n{DATABASE_SCRIPT}print_check {} </dev/null 2>/dev/null\n", name.display())
+}
+
+/// Returns the check that the script has printed on every node, unless it cannot be written in haresources.
+fn choose_database_check(outputs: &[String]) -> Option<String> {
+    let mut commands = outputs.iter().map(|output| output.lines().find_map(|line| line.strip_prefix("check ")));
+    let command = commands.next()??;
+    let is_plain = command.chars().all(|character| character.is_ascii_alphanumeric() || " -./=_".contains(character));
+    (is_plain && commands.all(|other| other == Some(command))).then(|| command.replace(' ', "::"))
+}
+
+/// Looks for the programs of the readiness tests on every node, and requests the start page of a web server there.
+fn find_web_tests(nodes: &[SurveyedNode], services: &[String], ip: Ipv4Addr) -> Result<ServiceTests, CliError> {
     if !services.iter().any(|service| is_web_service(service)) {
         return Ok(ServiceTests::default());
     }
@@ -89,5 +119,52 @@ mod tests {
         );
         assert_eq!(choose("response \n"), ServiceTests::default());
         assert_eq!(choose("nginx\n").check, None);
+    }
+
+    /// Returns the check for a node with a stopped server. `mocks` defines shell functions, and writes files in `$DIR`.
+    fn find_database_check(service: &str, mocks: &str) -> Option<String> {
+        let directory = tempfile::tempdir().unwrap();
+        let node = "command() { [ $2 != mariadb-admin ]; }; timeout() { false; }; pgrep() { false; }; mariadbd() { false; }
+            systemctl() { echo \"{ argv[]=/usr/bin/server $DIR/db.conf $OPTIONS ; }\"; }
+            postgres() { [ $4 = $DIR/15/my-db ] && eval echo '\"$'$2'\"'; }; port=5433 unix_socket_directories=/run/pg,/tmp
+            PG_CLUSTER_CONF_ROOT=$DIR; mkdir -p $DIR/15/my-db; echo auto >$DIR/15/my-db/start.conf";
+        let script = format!("{node}\n{mocks}\n{}", database_script(service));
+        let output =
+            std::process::Command::new("sh").args(["-c", &script]).env("DIR", directory.path()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        choose_database_check(&[String::from_utf8(output.stdout).unwrap()])
+    }
+
+    /// Harm: the check looks for the database where it does not listen, and keeps it down on every node.
+    #[test]
+    fn the_check_of_a_database_follows_its_configuration() {
+        let redis = |lines| format!("printf '{lines}' >$DIR/db.conf");
+        let mysqld = "mysqld() { echo --socket=/old --socket=/run/my.sock --user=mysql; }";
+        for (service, mocks, expected) in [
+            ("postgresql", "listen_addresses='*'", "pg_isready::-h::127.0.0.1::-p::5433"),
+            ("systemd:postgresql@15-my-db.service", "listen_addresses=10.0.0.1", "pg_isready::-h::/run/pg::-p::5433"),
+            ("postgresql", "unix_socket_directories=", ""),
+            ("postgresql", "pgrep() { true; }", ""),
+            ("postgresql", "command() { false; }", ""),
+            ("postgresql-17", "", ""),
+            ("postgresql-17", "timeout() { true; }", "pg_isready"),
+            ("mysql", mysqld, "mysqladmin::--no-defaults::--socket=/run/my.sock::ping"),
+            ("mysql", &format!("{mysqld}; OPTIONS=--defaults-file=/my.cnf"), ""),
+            (
+                "redis-server",
+                &redis("bind * -::*\nport 7000\nrequirepass x"),
+                "redis-cli::-h::127.0.0.1::-p::7000::ping",
+            ),
+            ("valkey", &redis("port 0\nunixsocket \"/run/v.sock\""), "valkey-cli::-s::/run/v.sock::ping"),
+            ("redis", &redis("port 0\ntls-port 6379"), ""),
+            ("redis", &redis("include /other.conf"), ""),
+            ("redis", &redis("bind ::1"), ""),
+            ("shop", "timeout() { true; }", ""),
+        ] {
+            assert_eq!(find_database_check(service, mocks).unwrap_or_default(), expected, "{service}: {mocks}");
+        }
+        for other in ["", "check redis-cli -h 10.0.0.2 ping"] {
+            assert_eq!(choose_database_check(&["check redis-cli -h 10.0.0.1 ping".into(), other.into()]), None);
+        }
     }
 }
