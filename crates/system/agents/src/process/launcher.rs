@@ -16,12 +16,13 @@ use tokio::process::{Child, Command};
 /// is started.
 const WRAPPER_SCRIPT: &str = r#"read -r begin || exit 1; exec "$0" "$@" </dev/null"#;
 
-/// Starts the script as a child that is registered with the reaper.
+/// Starts the script as a child that is registered with the reaper. `is_quiet` suppresses warnings, for a call that repeats.
 pub(super) fn spawn(
     invocation: &Invocation,
     processes: &ProcessTracker,
     stdout: OwnedFd,
     stderr: OwnedFd,
+    is_quiet: bool,
 ) -> io::Result<(Child, reaper::ChildRegistration)> {
     let (reader, mut release) = io::pipe()?;
     let mut command = Command::new("/bin/sh");
@@ -32,12 +33,16 @@ pub(super) fn spawn(
     let (child, registration) = reaper::spawn_registered(&mut command)?;
     let pid = Pid::from_raw(child.id().unwrap_or_default() as i32);
 
-    if let Some(Err(error)) = processes.cgroup().map(|group| group.add_process(pid)) {
+    if let Some(Err(error)) = processes.cgroup().map(|group| group.add_process(pid))
+        && !is_quiet
+    {
         tracing::warn!("{}: cannot move the process into its control group: {error}", invocation.program.display());
     }
     // Reset the OOM score to that of an ordinary service. The daemon's protection from the OOM killer must not extend
     // to what it starts.
-    if let Err(error) = fs::write(format!("/proc/{pid}/oom_score_adj"), "0") {
+    if let Err(error) = fs::write(format!("/proc/{pid}/oom_score_adj"), "0")
+        && !is_quiet
+    {
         tracing::warn!("{}: cannot reset the OOM score inherited from hearthd: {error}", invocation.program.display());
     }
     sys::reset_to_service_defaults(pid);

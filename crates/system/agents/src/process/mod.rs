@@ -1,11 +1,12 @@
 //! Runs a child in its own process group, with limits on its time and output.
 //!
 //! Processes that remain after the child exits by itself are left alone, because they are the service (R-LEAVE-2). If
-//! the child times out, its whole process group is killed (R-TAKE-8).
+//! the child times out, its whole process group is killed (R-TAKE-8). A test leaves no process behind: see [`confine`].
 
 mod call;
 mod capture;
 pub mod cgroup;
+mod confinement;
 mod launcher;
 mod leader;
 pub mod procfs;
@@ -17,6 +18,7 @@ mod tracker;
 mod watch;
 
 pub(crate) use call::Call;
+pub(crate) use confinement::confine;
 pub use leader::GroupLeader;
 pub use program::run_program;
 pub use reaper::{Reaper, become_subreaper};
@@ -27,6 +29,7 @@ use crate::cancel::Cancel;
 use crate::operation::format_duration;
 use anyhow::bail;
 use capture::OutputCapture;
+use confinement::Confinement;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use reason::reason_suffix;
@@ -174,6 +177,9 @@ async fn run_to_completion(
     on_spawn: Option<OnSpawn<'_>>,
 ) -> Result<ProcessResult, SpawnError> {
     let failed = |cause: std::io::Error| SpawnError { program: invocation.program.display().to_string(), cause };
+    let confinement = Confinement::for_current_task(invocation);
+    let invocation = confinement.as_ref().map_or(invocation, |confined| &confined.invocation);
+    let processes = confinement.as_ref().map(|confined| &confined.processes).or(processes);
     let (mut stdout, stdout_end) = OutputCapture::open(MAX_STDOUT_BYTES).map_err(failed)?;
     let (mut stderr, stderr_end) = OutputCapture::open(0).map_err(failed)?;
     let (mut child, _registration) = match processes {
@@ -181,7 +187,7 @@ async fn run_to_completion(
         // Use one pipe for both outputs, so that a service that keeps writing needs only one reader.
         Some(processes) => {
             let both = stdout_end.try_clone().map_err(failed)?;
-            launcher::spawn(invocation, processes, stdout_end, both).map_err(failed)?
+            launcher::spawn(invocation, processes, stdout_end, both, confinement.is_some()).map_err(failed)?
         }
     };
 
@@ -205,7 +211,8 @@ async fn run_to_completion(
         }
     };
 
-    group.armed = false;
+    group.armed = confinement.is_some();
+    drop((group, confinement));
     if !matches!(termination, Termination::Exited(_) | Termination::Signalled(_)) {
         // By now the leader is dead, a zombie, or stuck. In the last case, the reaper collects it later.
         let _ = child.try_wait();
@@ -323,7 +330,7 @@ async fn terminate_group(group: Pid, grace: Duration) -> bool {
     false
 }
 
-/// A guard that kills the process group if the future is dropped before the child has ended.
+/// A guard that kills the process group if the future is dropped before the child has ended, or if the child is confined.
 struct GroupGuard {
     pid: Pid,
     armed: bool,

@@ -79,6 +79,20 @@ impl ProcessTracker {
         ProcessTracker::new(markers, self.cluster_cgroup_dir().map(Cgroup::from_dir)).live_processes().await
     }
 
+    /// Kills all processes of the resource, including those forked in the meantime, and removes its control group. Blocks until
+    /// they have exited, for at most two seconds.
+    pub(super) fn kill_blocking(&self) {
+        let (deadline, cgroup) = (Instant::now() + super::SIGKILL_TIMEOUT, self.cgroup().filter(|it| it.exists()));
+        while let Ok(remaining) = cgroup.map_or_else(|| self.scan_processes(), Cgroup::members)
+            && !remaining.is_empty()
+            && Instant::now() < deadline
+        {
+            procfs::signal_all(&remaining, Signal::SIGKILL);
+            std::thread::sleep(super::POLL_INTERVAL);
+        }
+        cgroup.into_iter().for_each(Cgroup::remove);
+    }
+
     fn scan_processes(&self) -> io::Result<Vec<ProcessStat>> {
         let mut found = procfs::find_by_environment(&self.markers)?;
         let pids: BTreeSet<i32> = found.iter().map(|stat| stat.pid).collect();

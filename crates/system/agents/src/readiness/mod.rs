@@ -12,7 +12,7 @@ pub use ports::{is_port_taken, owns_port};
 
 use crate::check::run_command;
 use crate::driver::Driver;
-use crate::process::ProcessResult;
+use crate::process::{ProcessResult, confine};
 use crate::script::{self, Scripts};
 use hearth_net::NetworkSnapshot;
 use hearth_types::resource::check::HealthCheck;
@@ -88,10 +88,10 @@ impl ReadinessContext<'_> {
             HealthCheck::Command { program, args } => {
                 self.test_program(program)?;
                 let (finished, result) =
-                    run_command(self.scripts, program, args, TEST_TIMEOUT).await.map_err(failed)?;
+                    confine(run_command(self.scripts, program, args, TEST_TIMEOUT)).await.map_err(failed)?;
                 result.map_err(|error| self.excuse(&finished).unwrap_or_else(|| failed(error)))
             }
-            check => attempt_check(self.scripts, &check, TEST_TIMEOUT).await.map_err(failed),
+            check => confine(attempt_check(self.scripts, &check, TEST_TIMEOUT)).await.map_err(failed),
         }
     }
 
