@@ -29,6 +29,11 @@ set_up() {
         echo "$disk systemd:postgresql@15-main check::pg_isready::-h::10.77.0.50" \
             ready::runuser::-u::postgres::--::/usr/lib/postgresql/15/bin/postgres::-D::/etc/postgresql/15/main::-C::port
         ;;
+    route-agent) echo "ocf:heartbeat:Route::destination=10.20.0.0/16::device=eth0::source=10.77.0.50 nginx $page" ;;
+    unit)
+        set_up_unit
+        echo "$disk systemd:shop $page"
+        ;;
     script)
         set_up_script
         echo "app $page ready::/usr/local/bin/log-in"
@@ -43,6 +48,28 @@ move_to_disk() {
     umount /srv/shared
     rm -r "$1"
     ln -s /srv/shared/data "$1"
+}
+
+# Installs a unit with many prerequisites, of which some are optional, on the shared disk, or created by systemd.
+set_up_unit() {
+    mkdir /opt/shop /opt/uploads
+    touch /etc/shop.conf /etc/shop.key
+    groupadd shop
+    echo "exec nginx -g 'daemon off;'" >/usr/local/lib/shop.sh
+    printf '[Service]\nExecStart=/bin/sleep infinity\n' >/etc/systemd/system/queue.service
+    cat >/etc/systemd/system/shop.service <<'UNIT'
+[Unit]
+ConditionPathExists=/etc/%N.conf
+ConditionPathIsMountPoint=/srv/shared
+AssertPathExists=/etc/shop.key
+BindsTo=queue.service
+[Service]
+WorkingDirectory=/opt/shop
+StateDirectory=shop
+ReadWritePaths=/var/lib/shop /srv/shared/lost+found -/opt/optional /opt/uploads
+SupplementaryGroups=shop
+ExecStart=/bin/sh /usr/local/lib/shop.sh
+UNIT
 }
 
 # Installs an application that logs in to a server, and then publishes its page through an nginx that is always running.

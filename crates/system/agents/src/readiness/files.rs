@@ -21,6 +21,15 @@ impl ReadinessContext<'_> {
         })
     }
 
+    /// Fails if `path` may change before the resource starts: by a mount, by an earlier resource, or because it is in /run.
+    pub(crate) fn require_settled(&self, path: &Path) -> Readiness {
+        self.require_visible(path)?;
+        match self.follows_script || resolve_links(path).starts_with("/run") {
+            true => Err(ReadinessError::NotTested(format!("{} may be provided before the start", path.display()))),
+            false => Ok(()),
+        }
+    }
+
     /// Tests whether a file or directory exists.
     pub(crate) fn test_path(&self, path: &Path) -> Readiness {
         self.require_visible(path)?;

@@ -11,6 +11,12 @@ impl ReadinessContext<'_> {
         self.virtual_ips.iter().any(|address| address.ip == ip)
     }
 
+    /// Returns true if `ip` is a virtual IP, or in a network that this node will join only by getting a virtual IP.
+    pub(crate) fn depends_on_virtual_ip(&self, ip: IpAddr) -> bool {
+        let is_joined = |address| self.network.addresses.iter().any(|local| adds_network_of(address, local.ip));
+        self.is_virtual_ip(ip) || self.virtual_ips.iter().any(|it| adds_network_of(it, ip) && !is_joined(it))
+    }
+
     /// Tests whether the gateway of an `IProute` is on a local network. Passes for any other resource.
     pub(super) async fn test_gateway(&self, spec: &ResourceSpec) -> Readiness {
         let needs_network = spec.agent == "IProute" && spec.args.iter().all(|word| word != "onlink");

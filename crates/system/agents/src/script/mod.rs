@@ -2,12 +2,14 @@
 
 mod absent;
 mod bus;
+mod conditions;
 mod drop_ins;
 mod earlier_call;
 mod environment;
 mod file;
 mod find;
 mod ocf;
+mod prerequisites;
 mod query;
 mod readiness;
 mod record;
@@ -24,6 +26,7 @@ pub(crate) mod time_limit;
 mod trial;
 mod triggers;
 mod unit;
+mod validation;
 
 pub use bus::SuspendInhibitor;
 pub(crate) use drop_ins::install_mount_drop_in;

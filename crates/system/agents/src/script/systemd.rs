@@ -26,7 +26,8 @@ static QUERY_PERMITS: Semaphore = Semaphore::const_new(4);
 #[derive(Clone, Debug)]
 pub(super) struct SystemdClient {
     program: PathBuf,
-    bus_socket: PathBuf,
+    /// The socket of the system bus.
+    pub bus_socket: PathBuf,
     /// The runtime directory, normally `/run`.
     pub runtime_dir: PathBuf,
     /// The directory of runtime units, normally `/run/systemd/system`.

@@ -26,6 +26,7 @@ mod services;
 mod shipped;
 mod time_limits;
 mod umbrella_units;
+mod unit_readiness;
 mod units;
 mod units_external;
 mod unknown;

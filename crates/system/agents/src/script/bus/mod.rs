@@ -42,11 +42,18 @@ static LAST_TIMEOUTS: std::sync::Mutex<BTreeMap<PathBuf, Instant>> = std::sync::
 /// # Errors
 /// There is no bus, or it gives no usable response.
 pub(super) async fn query_unit(socket: &Path, unit: &str) -> io::Result<UnitState> {
-    let response = query_properties(socket, &object_path(unit), "").await?;
-    let body = response.body();
+    UnitState::from_properties(query_values(socket, unit, &state::UNIT_PROPERTIES).await?.into_iter())
+}
+
+/// Returns the flattened values of those properties in `names` that a unit has. Fails if there is no bus or no usable response.
+pub(super) async fn query_values<'a>(
+    socket: &Path,
+    unit: &str,
+    names: &[&'a str],
+) -> io::Result<Vec<(&'a str, Vec<String>)>> {
+    let body = query_properties(socket, &object_path(unit), "").await?.body();
     let properties: HashMap<&str, Variant<'_>> = body.deserialize().map_err(io::Error::other)?;
-    let wanted = state::UNIT_PROPERTIES.iter().filter_map(|name| Some((*name, flatten_value(properties.get(name)?))));
-    UnitState::from_properties(wanted)
+    Ok(names.iter().filter_map(|name| Some((*name, flatten_value(properties.get(name)?)))).collect())
 }
 
 /// Returns the system state, as `systemctl is-system-running` prints it. Fails if there is no bus or no usable
@@ -117,10 +124,11 @@ fn object_path(unit: &str) -> String {
     format!("{MANAGER_PATH}/unit/{}", escaped.collect::<String>())
 }
 
-/// Flattens a value into its strings and numbers.
+/// Flattens a value into its strings, booleans and numbers.
 fn flatten_value(value: &Variant<'_>) -> Vec<String> {
     match value {
         Variant::Str(text) => vec![text.to_string()],
+        Variant::Bool(flag) => vec![flag.to_string()],
         Variant::I32(number) => vec![number.to_string()],
         Variant::U32(number) => vec![number.to_string()],
         Variant::U64(number) => vec![number.to_string()],
