@@ -398,11 +398,7 @@ impl Status {
     /// Returns the first virtual IP of a group. If a script manages it, only the resource id shows the address, as in
     /// `IPaddr::10.0.0.50/24/eth0`.
     pub fn virtual_ip_of(&self, group: &GroupView) -> Option<core::net::IpAddr> {
-        let from_id = |id: &String| {
-            let (agent, arguments) = id.split_once("::").unwrap_or(("IPaddr", id));
-            let is_address = ["IPaddr", "IPaddr2", "IPv6addr"].iter().any(|name| agent.ends_with(name));
-            arguments.split('/').next().filter(|_| is_address)?.parse().ok()
-        };
+        let from_id = |id: &String| id.split_once("::").map_or(&**id, |(_, rest)| rest).split('/').next()?.parse().ok();
         self.group_members(group).find_map(|member| member.address).or_else(|| group.resources.iter().find_map(from_id))
     }
 }

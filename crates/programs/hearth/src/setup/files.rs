@@ -71,9 +71,15 @@ pub(super) fn generate_files(
     ha_cf.push_str("\n# The service does not move back when its preferred node returns.\nauto_failback off\n");
     ha_cf.push_str("\n# How often the service is checked, and when a node may try again after a failure.\n");
     ha_cf.push_str("monitor 2s\nfailure_timeout 600s\n");
-    // Hearth makes such a request itself, so it costs no process.
-    if tests.check.as_ref().is_some_and(|check| check.starts_with("http://") || check.starts_with("https://")) {
-        ha_cf.push_str("\n# How often each check:: in haresources runs.\nmonitor 500ms check\n");
+    match tests.check.as_deref().and_then(|check| check.split([':', '/']).next()) {
+        // Hearth makes such a request itself, so it costs no process.
+        Some("http" | "https") => {
+            ha_cf.push_str("\n# How often each check:: in haresources runs.\nmonitor 500ms check\n")
+        }
+        Some("pg_isready") => {
+            ha_cf.push_str("\n# The check fails until a crash recovery has ended.\ntimeout start 1h check\n")
+        }
+        _ => {}
     }
     match &options.alert[..] {
         [] => notes.push("nobody is notified of a failure; add --alert MAIL-ADDRESS".into()),
@@ -221,6 +227,21 @@ mod tests {
             let note = files.notes.iter().find(|note| note.starts_with("main will NOT fail over"));
             let offers_stateless = note.map(|note| note.contains("`stateless"));
             assert_eq!(offers_stateless, waits.then_some(services != disk), "{count} nodes, {services}");
+        }
+    }
+
+    /// Harm: a database is stopped in its crash recovery, or a program is started twice a second.
+    #[test]
+    fn each_kind_of_check_gets_its_own_timers() {
+        let nodes = [1, 2].map(|n| test_node(&format!("web{n}"), &format!("address eth0 10.0.0.{n}/24\n")));
+        for (check, expected) in [
+            ("http://10.0.0.50/", Some("monitor 500ms check")),
+            ("pg_isready::-p::5432", Some("timeout start 1h check")),
+            ("redis-cli::ping", None),
+        ] {
+            let tests = ServiceTests { check: Some(check.into()), readiness: Vec::new() };
+            let files = generate(&nodes, "--address 10.0.0.50 --service shop", &tests).expect("files");
+            assert_eq!(files.ha_cf.lines().find(|line| line.ends_with(" check")), expected);
         }
     }
 
