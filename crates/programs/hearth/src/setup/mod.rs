@@ -20,7 +20,7 @@ use std::path::Path;
 use steps::CONFIG_DIR;
 use survey::{SurveyedNode, survey_node};
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct SetupOptions {
     /// The ssh host names of the nodes; the first one is the preferred node
     #[arg(required = true, num_args = 2..=32, value_name = "HOST")]
@@ -66,6 +66,8 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
         }
     }
 
+    let service = options.service.iter().map(|name| services::prefer_unit(&nodes, name)).collect::<Result<_, _>>()?;
+    let options = &SetupOptions { service, ..options.clone() };
     let has_broadcast = |interface: &_| broadcast::is_broadcast_delivered(&nodes, interface);
     let mut tests = services::find_tests(&nodes, &options.service, ip)?;
     if let Some(check) = &options.check {

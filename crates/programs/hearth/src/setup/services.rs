@@ -45,6 +45,27 @@ fn program_of(test: &str) -> &str {
     test.split("::").next().unwrap_or(test)
 }
 
+/// Returns `systemd:NAME` if every node has a unit that an init script or OCF agent of the same name would hide, and otherwise `service`.
+/// Such an init script only calls systemd, and makes each start and stop four times as slow.
+pub(super) fn prefer_unit(nodes: &[SurveyedNode], service: &str) -> Result<String, CliError> {
+    for node in nodes {
+        if !node.has_systemd || node.host.run_script(&hidden_unit_script(service, ""))?.is_empty() {
+            return Ok(service.to_owned());
+        }
+    }
+    Ok(format!("systemd:{service}"))
+}
+
+/// Returns a script that prints a line if the unit `service` is hidden, except by a script for Heartbeat. `root` precedes all paths.
+fn hidden_unit_script(service: &str, root: &str) -> String {
+    format!(
+        "name={}\nfor dir in /etc/ha.d /usr/lib/hearth; do [ ! -e \"{root}$dir/resource.d/$name\" ] || exit 0; done\n\
+         [ -e \"{root}/etc/init.d/$name\" ] || [ -e \"{root}/usr/lib/ocf/resource.d/heartbeat/$name\" ] || exit 0\n\
+         systemctl show --property=FragmentPath --value -- \"$name\" </dev/null | grep -v /generator | grep . || true\n",
+        shell_quote(service.as_ref()).display()
+    )
+}
+
 /// Finds the tests of the web servers. If that yields no check, finds one for the first database that allows it.
 pub(super) fn find_tests(nodes: &[SurveyedNode], services: &[String], ip: Ipv4Addr) -> Result<ServiceTests, CliError> {
     let mut tests = find_web_tests(nodes, services, ip)?;
@@ -119,6 +140,26 @@ mod tests {
         );
         assert_eq!(choose("response \n"), ServiceTests::default());
         assert_eq!(choose("nginx\n").check, None);
+    }
+
+    /// Harm: the operator's own script is bypassed.
+    #[test]
+    fn only_a_native_unit_replaces_an_init_script() {
+        for (files, unit, is_hidden) in [
+            ("etc/init.d", "/lib/systemd/system/web.service", true),
+            ("usr/lib/ocf/resource.d/heartbeat", "/lib/systemd/system/web.service", true),
+            ("etc/init.d", "/run/systemd/generator.late/web.service", false),
+            ("etc/init.d", "", false),
+            ("etc/init.d etc/ha.d/resource.d", "/lib/systemd/system/web.service", false),
+            ("", "/lib/systemd/system/web.service", false),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            let node =
+                format!("systemctl() {{ echo {unit}; }}; for dir in {files}; do mkdir -p $dir; : >$dir/web; done\n");
+            let script = node + &hidden_unit_script("web", ".");
+            let output = std::process::Command::new("sh").args(["-ec", &script]).current_dir(&root).output().unwrap();
+            assert_eq!((output.status.success(), !output.stdout.is_empty()), (true, is_hidden), "{files}, {unit}");
+        }
     }
 
     /// Returns the check for a node with a stopped server. `mocks` defines shell functions, and writes files in `$DIR`.
