@@ -1,5 +1,5 @@
 //! Checks that healthy pairs do not fail over on an overloaded machine. One pair has `deadtime 50ms`, and the other has
-//! the default timing.
+//! the default timing and a web server that is checked twice a second.
 //!
 //! The test runs for a few seconds by default. `HEARTH_MINUTES=60` selects a longer run, as `./run soak` does, and adds
 //! keepalived for comparison if it is installed.
@@ -7,7 +7,7 @@
 use crate::beside::KEEPALIVED;
 use crate::figures::record_soak;
 use crate::slots::TestSlot;
-use crate::testbed::{ADDRESS, ADDRESS_LINE, ECHO_PORT, host_disk_root, ms, programs};
+use crate::testbed::{ADDRESS, ADDRESS_LINE, ECHO_PORT, WEB_UDP_PORT, host_disk_root, ms, programs};
 use hearth_lab::{Cluster, ConfigFiles, Observer, StallMeter, millis, now, wait_until};
 use std::time::Duration;
 
@@ -45,8 +45,10 @@ struct SoakPair {
 }
 
 impl SoakPair {
-    fn new(name: &'static str, timing: &str, deadtime: Option<u64>) -> SoakPair {
-        let files = ConfigFiles { haresources: ADDRESS_LINE.into(), ha_cf: timing.into(), ..ConfigFiles::default() };
+    fn new(name: &'static str, timing: &str, members: &str, deadtime: Option<u64>) -> SoakPair {
+        let haresources = format!("{} {members}\n", ADDRESS_LINE.trim_end());
+        let scripts = vec![("web".into(), Cluster::service_script(&programs().helper, WEB_UDP_PORT, 80))];
+        let files = ConfigFiles { haresources, ha_cf: timing.into(), scripts, ..ConfigFiles::default() };
         let cluster = Cluster::new(&programs(), &host_disk_root(), &["a", "b"], &files).unwrap();
         for name in ["a", "b"] {
             cluster.start_echo_service(name, ECHO_PORT).unwrap();
@@ -130,11 +132,16 @@ fn healthy_pairs_do_not_fail_over_on_an_overloaded_machine() {
     let minutes = std::env::var("HEARTH_MINUTES").ok().map(|value| value.parse::<u64>().expect("HEARTH_MINUTES"));
     let duration = minutes.map_or(DEFAULT_DURATION, |minutes| ms(minutes * 60_000));
     let mut pairs = vec![
-        SoakPair::new("deadtime 50ms", "deadtime 50ms\ninitdead 2s\n", Some(ms(50))),
-        SoakPair::new("the usual times", "initdead 2s\n", Some(ms(2000))),
+        SoakPair::new("deadtime 50ms", "deadtime 50ms\ninitdead 2s\n", "", Some(ms(50))),
+        SoakPair::new(
+            "the usual times",
+            "initdead 2s\nmonitor 500ms check\n",
+            "web check::http://10.77.0.50/",
+            Some(ms(2000)),
+        ),
     ];
     if minutes.is_some() && KEEPALIVED.is_installed() {
-        pairs.push(SoakPair::new(KEEPALIVED.name, "", None));
+        pairs.push(SoakPair::new(KEEPALIVED.name, "", "", None));
     }
 
     let stalls = StallMeter::start_realtime().unwrap();
@@ -171,6 +178,8 @@ fn healthy_pairs_do_not_fail_over_on_an_overloaded_machine() {
         if pair.deadtime.is_some() {
             assert_eq!(failovers, excused_failovers, "{name}: a healthy owner was declared dead{}", pair.logs());
             assert_eq!(*max_overlap, 0, "{name}: two owners{}", pair.logs());
+            let has_failed = |host| pair.cluster.log_tail(host, usize::MAX).contains("event=monitor-failed");
+            assert!(!has_failed("a") && !has_failed("b"), "{name}: a healthy service was restarted{}", pair.logs());
         }
     }
 }
