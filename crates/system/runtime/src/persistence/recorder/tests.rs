@@ -51,12 +51,19 @@ fn feed_inputs(recorder: &mut Recorder, controller: &mut Controller, mut now: Ti
         controller.handle(now, input.clone(), &mut out);
         recorder.record(now, input, &out);
         recorder.flush_if_due(now);
-        // A writer that lags would request the next part late, so the sizes of the parts would depend on the load.
-        while recorder.queued_commands.load(Ordering::Relaxed) > 0 {
+        while recorder.lost_inputs > 0 {
             std::thread::yield_now();
+            recorder.flush();
         }
     }
     now
+}
+
+/// Waits until the writer thread has processed all inputs.
+fn wait_for_writer(recorder: &mut Recorder) {
+    let (done, synced) = mpsc::channel();
+    recorder.sync(done);
+    assert_eq!(synced.recv_timeout(FINISH_TIMEOUT * 60), Err(mpsc::RecvTimeoutError::Disconnected));
 }
 
 /// Waits until the writer thread requests the next part, which it does after processing the command that requires one.
@@ -89,11 +96,16 @@ fn the_ring_stays_within_its_size_and_every_part_can_be_replayed() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path().join("recording");
     let start = default_start();
-    let now = start.now;
+    let mut now = start.now;
     let mut controller = Controller::new(start.clone()).unwrap();
     let mut recorder = Recorder::start(&directory, RING_BYTES, &start).unwrap();
 
-    feed_inputs(&mut recorder, &mut controller, now, 20_000);
+    // Neither a writer that lags nor the pause after a slow checkpoint may delay a part, or its size would depend on the load.
+    for _ in 0..200 {
+        now = feed_inputs(&mut recorder, &mut controller, now, 100);
+        wait_for_writer(&mut recorder);
+        recorder.pause_until = now;
+    }
     recorder.finish();
 
     let numbers: Vec<u64> = list_parts(&directory).unwrap().into_iter().map(|(number, _)| number).collect();
