@@ -142,7 +142,8 @@ fn without_quorum_the_last_standby_takes_over_as_the_forecast_predicts() {
     cluster.wait_for(ms(1000), "the first failover", |cluster| cluster.owner() == Some(B));
     cluster.run(ms(1000));
     let protection = cluster.status(C).protection;
-    assert!(protection.contains("would survive the loss of any one node. With `quorum no`"), "{protection}");
+    assert!(protection.contains("would survive the loss of any one node."), "{protection}");
+    assert!(protection.contains("With `quorum no`"), "{protection}");
 
     cluster.power_off(B);
     cluster.wait_for(ms(700), "the second failover", |cluster| cluster.owner() == Some(C));

@@ -1,7 +1,7 @@
 //! Runs a child in its own process group, with limits on its time and output.
 //!
 //! Processes that remain after the child exits by itself are left alone, because they are the service (R-LEAVE-2). If
-//! the child times out, its whole process group is killed (R-TAKE-8). A test leaves no process behind: see [`confine`].
+//! the child times out, its whole process group is killed (R-TAKE-8). A test leaves no process behind: see the module `confinement`.
 
 mod call;
 mod capture;
