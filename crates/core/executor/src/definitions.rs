@@ -153,9 +153,10 @@ impl Executor {
         let (now, resource) = (self.now, self.resources.entry(spec.id.clone()).or_insert_with(new));
 
         if *resource.spec != *spec || resource.operations != operations {
-            // The driver keeps repeating a delegated monitor with the old interval and environment until it gets a new
-            // request.
+            // The driver keeps repeating a delegated monitor with the old interval, timeouts and environment until it gets
+            // a new request.
             let has_new_environment = resource.operations != operations
+                || resource.spec.timeouts != spec.timeouts
                 || (resource.spec.args != spec.args && !resource.has_outdated_definition());
             let needs_reschedule =
                 (resource.spec.monitor != spec.monitor || has_new_environment) && resource.delegated_monitor.is_some();

@@ -59,6 +59,20 @@ fn the_executor_does_not_poll_resources_that_the_driver_monitors() {
     assert_eq!(fixture.op_history[2..], ["stop web", "stop /srv", "start web"]);
 }
 
+/// Harm: an operator shortens the timeout, and the next hang of the service still lasts for the old one.
+#[test]
+fn a_new_timeout_reaches_the_drivers_monitor() {
+    let mut fixture = ExecutorFixture::probed(&["web"]);
+    fixture.delegates_monitors = true;
+    fixture.assign("web");
+    fixture.run_until_idle();
+    let mut model = resource_model(&["web"]);
+    model.groups[0].resources[0].timeouts.monitor = Duration::from_secs(2);
+    fixture.configure_model(model);
+    fixture.advance_time(Duration::from_secs(61));
+    assert_eq!(fixture.pending_ops(), ["monitor web"]);
+}
+
 /// Harm: the status script of a service keeps running while operators work on the service (R-TAKE-10).
 #[test]
 fn maintenance_cancels_the_drivers_monitor() {
