@@ -55,7 +55,9 @@ pub fn readiness_risk(state: &ClusterState, group: &GroupSpec, node: &NodeName) 
         return Some(Risk::Unready { node: node.clone(), reason: reason.into() });
     }
     let failed_start = state.overrides.enabled_members(group).iter().find_map(|member| {
-        let reason = state.fact(node, NodeFact::StartFailed(member.id.as_str()))?;
+        let id = member.id.as_str();
+        let unrepaired = || state.fact(node, NodeFact::Unrepaired(id)).map(|_| "it did not pass after a restart");
+        let reason = state.fact(node, NodeFact::StartFailed(id)).or_else(unrepaired)?;
         Some(Risk::LastStartFailed { node: node.clone(), resource: member.id.clone(), reason: reason.into() })
     });
     // Clones have no readiness tests.
