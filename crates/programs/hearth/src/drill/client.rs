@@ -9,6 +9,7 @@ use anyhow::{Context, anyhow, bail};
 use hearth_api::{FileOperation, FileResult, GroupView, ProbeReport, Reply, Request, ResponsePeriod, Status};
 use hearth_display::sanitize;
 use hearth_runtime::PortProbe;
+use hearth_types::resource::check::{CHECK_KEYWORD, HealthCheck};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -180,5 +181,27 @@ fn query_peer(socket: &Path, request: &Request) -> anyhow::Result<ProbeReport> {
         Ok(other) => Err(reply_error(&other)).context("the local hearthd has not passed the request on"),
         // The error of the connection would blame the local daemon, which is usually waiting for the peer.
         Err(_) => bail!("no report has arrived"),
+    }
+}
+
+/// Returns the port at which the first check among `resources` reaches `address`.
+pub(super) fn checked_port(resources: &[String], address: std::net::IpAddr) -> Option<u16> {
+    resources.iter().filter(|id| id.split("::").next() == Some(CHECK_KEYWORD)).find_map(|id| {
+        let arguments = HealthCheck::parse_arguments(id);
+        let server = HealthCheck::parse(&arguments).ok()?.server()?;
+        (server.host.parse() == Ok(address)).then_some(server.port)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Harm: a drill passes on a node whose firewall blocks only the port of the service.
+    #[test]
+    fn the_port_of_the_service_comes_from_its_check() {
+        let port = |ids: &[&str]| checked_port(&Vec::from_iter(ids.iter().map(|id| id.to_string())), [10, 0, 0, 5].into());
+        assert_eq!(port(&["10.0.0.5", "check::127.0.0.1:81", "check::https://10.0.0.5/health::ok"]), Some(443));
+        assert_eq!(port(&["10.0.0.5", "proxy::10.0.0.5:80", "check::pg_isready"]), None);
     }
 }

@@ -15,7 +15,7 @@ use crate::status::{fetch_status, find_group};
 use anyhow::{anyhow, bail};
 use cable::CableDrill;
 use clap::Args;
-use client::ProbeClient;
+use client::{ProbeClient, checked_port};
 use fence::IdleNode;
 use hearth_api::{GroupSelector, GroupView, Reply, Request, Status};
 use hearth_display::clock::format_duration_ms;
@@ -37,6 +37,8 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The shortest time for which a step waits for the service to respond again, however low `--allowed` is.
 const MIN_RECOVERY_WAIT: Duration = Duration::from_secs(5);
+/// The port that is probed if the group names none. A refused connection shows that the address is up.
+const FALLBACK_PORT: u16 = 694;
 /// The verdict if no node without the address was able to measure.
 const UNVERIFIED: &str = "could not be verified";
 
@@ -48,10 +50,10 @@ pub(crate) struct DrillOptions {
     /// Move nothing, but test now whether the backup nodes could start the groups
     #[arg(long, conflicts_with_all = ["port", "kill", "cable", "fence", "allowed", "window", "keep"])]
     pub(crate) dry_run: bool,
-    /// TCP port of the service to probe. If nothing listens there, the drill measures the downtime of the virtual
-    /// IP, not of the service
-    #[arg(long, default_value_t = 694)]
-    pub(crate) port: u16,
+    /// TCP port of the service to probe; by default that of the group's check of its virtual IP, or else 694. If nothing
+    /// listens there, the drill measures the downtime of the virtual IP, not of the service
+    #[arg(long)]
+    pub(crate) port: Option<u16>,
     /// Also kill hearthd on this node, which should not interrupt the service
     #[arg(long)]
     pub(crate) kill: bool,
@@ -123,6 +125,7 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
         CliError::new(Exit::Error, format!("{} has no virtual IP to probe", group.label()))
             .help("choose a group that has one")
     })?;
+    let port = options.port.or_else(|| checked_port(&group.resources, address)).unwrap_or(FALLBACK_PORT);
     if options.kill && !is_managed_by_systemd() {
         return Err(CliError::new(
             Exit::Error,
@@ -144,12 +147,12 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
     let interrupt = InterruptFlag::catch_signals().map_err(|error| {
         CliError::new(Exit::Error, format!("cannot start the drill: cannot install a signal handler: {error}"))
     })?;
-    let client = ProbeClient::start(socket, &status, group, (address, options.port).into()).map_err(|error| {
+    let client = ProbeClient::start(socket, &status, group, (address, port).into()).map_err(|error| {
         CliError::new(Exit::Error, format!("nothing was moved, because the service {UNVERIFIED}: {error:#}"))
             .help("a drill needs a second node that is online and runs the same version of Hearth")
     })?;
     let drill = Drill { socket, options, group, local_node: &status.local, client, interrupt };
-    drill.wait_for_first_response(address)?;
+    drill.wait_for_first_response(address, port)?;
     drill.announce_drill(plan).map_err(|error| {
         CliError::new(Exit::Error, format!("cannot start the drill, because it could not be announced: {error:#}"))
     })?;
@@ -168,9 +171,9 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
         outcomes.push(drill.fence_idle_node(&standby, have_all_passed(&outcomes)));
     }
 
-    let previous_steps = read_previous_steps(&options.keep, &group.id, options.port);
+    let previous_steps = read_previous_steps(&options.keep, &group.id, port);
     let mut record = results_json(&status, group, &outcomes);
-    record["port"] = json!(options.port);
+    record["port"] = json!(port);
     record["served"] = json!(drill.client.has_reached_service());
     record["measured_from"] = json!(drill.client.node_names());
     let save_result = append_results(&options.keep, &record);
@@ -188,8 +191,7 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
         let mut text = render_results(&outcomes, &previous_steps, save_result, &drill.client.node_names(), style);
         if !drill.client.has_reached_service() {
             text += &format!(
-                "Port {} is closed, so only the virtual IP was measured. Use --port to name the port of the service.\n",
-                options.port
+                "Port {port} is closed, so only the virtual IP was measured. Use --port to name the port of the service.\n"
             );
         }
         write_stdout(&text)?;
@@ -213,7 +215,7 @@ struct Drill<'a> {
 
 impl Drill<'_> {
     /// Waits until the owner responds to another node. Otherwise, nothing could be measured.
-    fn wait_for_first_response(&self, address: IpAddr) -> Result<(), CliError> {
+    fn wait_for_first_response(&self, address: IpAddr, port: u16) -> Result<(), CliError> {
         let started = Instant::now();
         while !self.client.has_response_since(started) {
             if self.interrupt.is_requested() {
@@ -221,7 +223,7 @@ impl Drill<'_> {
             }
             if started.elapsed() > RESPONSE_TIMEOUT {
                 let reason = self.client.blind_spot(started).unwrap_or_else(|| {
-                    format!("{address} does not respond to another node on port {}", self.options.port)
+                    format!("{address} does not respond to another node on port {port}")
                 });
                 let text = format!("nothing was moved, because the service {UNVERIFIED}: {reason}");
                 return Err(
