@@ -34,6 +34,10 @@ HOSTS = {"router": 1, "web1": 10, "web2": 11, "web3": 12, "client": 99}
 PACKAGES = Path(os.environ["PROCEDURES_PACKAGES"])
 MAILBOX = "/var/log/mail"
 DEADLINE = 90
+# Docker's bridge has the same address on every node. The tunnels share a subnet, but do not connect the nodes.
+PRIVATE_NETWORKS = """set -e
+ip link add docker0 up type bridge; ip address add 172.17.0.1/16 brd + dev docker0
+ip link add tunnel0 up type veth peer name tunnel1; ip link set tunnel1 up; ip address add 10.8.0.{host}/24 dev tunnel0"""
 # An operator repeats these until they show the expected result. Every other command must succeed at once.
 QUERY = re.compile(r"hearth (list|status|why)\b|curl ")
 
@@ -91,6 +95,8 @@ class Host(Machine):
     def power_on(self) -> None:
         super().power_on()
         self.shell("ip route replace default via 10.77.0.1; systemd-tmpfiles --create --prefix=/run")
+        if self.name.startswith("web"):
+            require(self.shell(PRIVATE_NETWORKS.format(host=HOSTS[self.name])))
         self.shell("systemctl start multi-user.target")
 
     def type(self, text: str) -> subprocess.CompletedProcess[str]:

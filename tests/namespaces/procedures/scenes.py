@@ -35,6 +35,10 @@ def build_pair(network: Network, manual: Manual) -> None:
     install(network, manual, *BOTH)
     network.play(manual.guide, "Set up the cluster", 1, 2)
     network.expect_served("the start", "web1")
+    network.type("web1", "apt upgrade")
+    network.expect_served("a package upgrade on the owner", "web1")
+    network.expect_healthy(*BOTH)
+    expect_no_mail(network)
 
 
 def expect_mail(network: Network, *alerts: str) -> None:
@@ -177,6 +181,42 @@ def scene_patch_goes_wrong(network: Network, manual: Manual) -> None:
     fail_over(network, "web2", "web1")
 
 
+def scene_certificate(network: Network, manual: Manual) -> None:
+    network.play(manual.procedures, "Renew a certificate", 1, on=("web2",))
+    network.type("web2", "mkdir live; echo new >1.pem; ln -s ../1.pem live/fullchain.pem; ln -s ../1.pem live/privkey.pem")
+    workers = network["web1"].type("pgrep -P $(cat /run/nginx.pid)").stdout
+    hook = "RENEWED_LINEAGE=live /etc/letsencrypt/renewal-hooks/deploy/hearth"
+    network.type("web2", hook)
+    for name in BOTH:
+        network.type(name, "cat /etc/nginx/tls/*.pem", "new", "new")
+    expect("nginx is reloaded", lambda: network["web1"].type("pgrep -P $(cat /run/nginx.pid)").stdout != workers)
+    network.type("web2", "! systemctl --quiet is-active nginx")
+    network.expect_served("the renewal", "web1")
+    network.expect_healthy(*BOTH)
+    expect_no_mail(network)
+    network["web1"].power_off()
+    network.type("web2", f"! {hook}")
+
+
+def scene_unattended(network: Network, manual: Manual) -> None:
+    network.play(manual.procedures, "Upgrade and reboot unattended", 1, on=BOTH)
+    script = "/usr/local/sbin/reboot-if-required"
+    network.type("web1", script)
+    network.expect_served("no reboot is required", "web1")
+    for name in BOTH:
+        network.type(name, "touch /run/reboot-required")
+    network["web1"].type(script)
+    expect_offline(network, "web2", "web1")
+    network.type("web2", f"! {script}")
+    network["web1"].finish_reboot()
+    network.expect_served("web1 reboots, and web2 waits", "web1", "web2")
+    network.expect_healthy(*BOTH)
+    network["web2"].type(script)
+    network["web2"].finish_reboot()
+    network.expect_served("web2 reboots", "web2", "web1")
+    fail_over(network, "web1", "web2")
+
+
 def scene_replace(network: Network, manual: Manual) -> None:
     fail_over(network, "web1", "web2")
     network.add("web1")
@@ -303,6 +343,8 @@ SCENES: dict[str, Callable[[Network, Manual], None]] = {
     "tests": scene_tests,
     "patch": scene_patch,
     "patch-goes-wrong": scene_patch_goes_wrong,
+    "certificate": scene_certificate,
+    "unattended": scene_unattended,
     "replace": scene_replace,
     "address": scene_address,
     "address-mistyped": scene_address_mistyped,

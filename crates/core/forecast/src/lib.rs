@@ -104,10 +104,6 @@ pub fn groups_stranded_without<'a>(
     view: &LiveView,
     node: &NodeName,
 ) -> Vec<(&'a GroupSpec, String)> {
-    let mut view = view.clone();
-    view.alive.remove(node);
-    let predicted = destinations(&takeover::state_after_confirm_off(state, node), &view, |_, _| false);
-
     let stranded = |(group, destination): (&'a GroupSpec, Destination)| {
         let is_owner = state.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *node);
         let successor = destination.node.as_ref().filter(|_| is_owner);
@@ -119,7 +115,43 @@ pub fn groups_stranded_without<'a>(
             _ => None,
         }
     };
-    state.model.groups.iter().zip(predicted).filter_map(stranded).collect()
+    state.model.groups.iter().zip(destinations_without(state, view, node)).filter_map(stranded).collect()
+}
+
+/// Returns the groups of a node that no other node would run after its clean shutdown. A group that the configuration confines to
+/// the node is not among them, because it can never have another.
+pub fn groups_without_other_node<'a>(
+    settings: &ClusterConfig,
+    state: &'a ClusterState,
+    view: &LiveView,
+    node: &NodeName,
+) -> Vec<&'a GroupSpec> {
+    let is_stranded = |(group, destination): &(&GroupSpec, Destination)| {
+        let is_owner = state.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *node);
+        let objects = |other| move_objection(state, group, node, other).is_some();
+        let is_wanted = !group.is_instance() && !state.overrides.enabled_members(group).is_empty();
+        is_owner && is_wanted && destination.node.as_ref().is_none_or(objects)
+    };
+    let groups = state.model.groups.iter().zip(destinations_without(state, view, node));
+    let (watchdogs, mut confined) = (&BTreeMap::new(), None);
+    let inputs = ForecastInputs {
+        settings,
+        cluster_state: state,
+        view,
+        watchdogs,
+        peer_has_own_devices: false,
+        is_host_up: false,
+    };
+    let stranded = groups.filter(is_stranded).map(|(group, _)| group);
+    stranded
+        .filter(|group| !confined.get_or_insert_with(|| inputs.groups_confined_to(node)).contains(&group.id))
+        .collect()
+}
+
+fn destinations_without(state: &ClusterState, view: &LiveView, node: &NodeName) -> Vec<Destination> {
+    let mut view = view.clone();
+    view.alive.remove(node);
+    destinations(&takeover::state_after_confirm_off(state, node), &view, |_, _| false)
 }
 
 impl ForecastInputs<'_> {

@@ -5,7 +5,7 @@ use crate::driver::Driver;
 use crate::exit_watch::{ExitCallback, ExitWatcher};
 use crate::queue::OperationQueue;
 use crate::script::time_limit::LONG_LIMIT;
-use crate::script::{self, Scripts};
+use crate::script::{self, PackageManager, Scripts};
 use crate::{address, check, filesystem};
 use hearth_net::AddressAgent;
 use hearth_types::{
@@ -31,6 +31,7 @@ pub struct Agents {
     on_wait: check::WaitCallback,
     /// The policy of every configured mount, by mount point.
     mounts: BTreeMap<PathBuf, MountPolicy>,
+    packages: Option<PackageManager>,
 }
 
 impl Agents {
@@ -43,6 +44,7 @@ impl Agents {
             exit_watcher: None,
             on_wait: Box::new(|_, _| {}),
             mounts: BTreeMap::new(),
+            packages: None,
         }
     }
 
@@ -55,6 +57,11 @@ impl Agents {
             _ => None,
         });
         Agents { mounts: mounts.collect(), ..self }
+    }
+
+    /// Makes monitors pass while the package manager has stopped their service.
+    pub fn with_package_manager(self, packages: PackageManager) -> Agents {
+        Agents { packages: Some(packages), ..self }
     }
 
     /// Runs `VirtualMAC` resources natively.
@@ -76,7 +83,8 @@ impl Agents {
     /// Takes over the exit watcher of the `previous` agents after a configuration reload. A watch runs until its
     /// service stops, so a new watcher would leak a task and file descriptors at every reload.
     pub fn with_watches_of(self, previous: &Agents) -> Agents {
-        Agents { exit_watcher: previous.exit_watcher.clone(), ..self }
+        let packages = self.packages.zip(previous.packages.as_ref()).map(|(new, old)| new.with_waits_of(old));
+        Agents { exit_watcher: previous.exit_watcher.clone(), packages, ..self }
     }
 
     /// Runs one operation. Always returns, at the latest after its time limit, plus the grace period of a script
@@ -115,7 +123,7 @@ impl Agents {
         }
 
         let skip_monitor = exit_watcher.is_some_and(|exit_watcher| exit_watcher.can_skip_monitor(request));
-        let outcome = match reject_if_lease_expired(request) {
+        let mut outcome = match reject_if_lease_expired(request) {
             Some(outcome) => outcome,
             None if cancel.is_cancelled() => OpOutcome::Cancelled,
             None if skip_monitor => OpOutcome::Ok,
@@ -124,6 +132,13 @@ impl Agents {
 
         if let Some(exit_watcher) = exit_watcher.filter(|_| !skip_monitor) {
             exit_watcher.after_operation(request, &outcome, &self.scripts);
+        }
+        let has_failed =
+            request.action == OpAction::Monitor && !matches!(outcome, OpOutcome::Ok | OpOutcome::Cancelled);
+        if let Some(packages) = &self.packages
+            && packages.excuses(&self.scripts, request, has_failed).await
+        {
+            outcome = OpOutcome::Ok;
         }
         self.scripts.record_duration(request, &outcome, started_at.elapsed());
         OpResult { id: request.id, outcome, duration: started_at.elapsed(), remark }

@@ -200,7 +200,8 @@ mod tests {
     /// Harm: a drill passes on a node whose firewall blocks only the port of the service.
     #[test]
     fn the_port_of_the_service_comes_from_its_check() {
-        let port = |ids: &[&str]| checked_port(&Vec::from_iter(ids.iter().map(|id| id.to_string())), [10, 0, 0, 5].into());
+        let port =
+            |ids: &[&str]| checked_port(&Vec::from_iter(ids.iter().map(|id| id.to_string())), [10, 0, 0, 5].into());
         assert_eq!(port(&["10.0.0.5", "check::127.0.0.1:81", "check::https://10.0.0.5/health::ok"]), Some(443));
         assert_eq!(port(&["10.0.0.5", "proxy::10.0.0.5:80", "check::pg_isready"]), None);
     }

@@ -222,9 +222,10 @@ impl Drill<'_> {
                 return Err(CliError::new(Exit::Negative, "interrupted: nothing was moved"));
             }
             if started.elapsed() > RESPONSE_TIMEOUT {
-                let reason = self.client.blind_spot(started).unwrap_or_else(|| {
-                    format!("{address} does not respond to another node on port {port}")
-                });
+                let reason = self
+                    .client
+                    .blind_spot(started)
+                    .unwrap_or_else(|| format!("{address} does not respond to another node on port {port}"));
                 let text = format!("nothing was moved, because the service {UNVERIFIED}: {reason}");
                 return Err(
                     CliError::new(Exit::Error, text).help("choose a port that no firewall blocks, such as --port 80")

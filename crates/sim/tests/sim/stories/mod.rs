@@ -52,6 +52,7 @@ mod restores;
 mod reverts;
 mod rule_mutants;
 mod self_fence;
+mod shutdown_risk;
 mod sick_services;
 mod silent_ports;
 mod slow_decisions;

@@ -26,9 +26,10 @@ pub(crate) mod time_limit;
 mod trial;
 mod triggers;
 mod unit;
+mod upgrade;
 mod validation;
 
-pub use bus::SuspendInhibitor;
+pub use bus::Inhibitor;
 pub(crate) use drop_ins::install_mount_drop_in;
 pub use drop_ins::{RELEASED_UNITS, mount_unit};
 pub use environment::Scripts;
@@ -41,6 +42,7 @@ pub use source::{ActionSupport, ScriptSource};
 pub use stop::MAX_STOP_OVERRUN;
 pub use systemd::is_system_stopping;
 pub use trial::{find_syntax_error, query_status};
+pub use upgrade::PackageManager;
 
 use crate::cancel::Cancel;
 use crate::operation::format_duration;

@@ -213,6 +213,19 @@ impl UnitState {
         self.has_job && !self.is_up() && !self.awaits_auto_restart() && self.time_in_state() < limit
     }
 
+    /// Returns true if the unit is not up because of a requested job, and not because it has failed by itself. A service that
+    /// handles SIGTERM badly ends as failed too, but only after its stop has begun.
+    pub(super) fn is_stopped_on_request(&self) -> bool {
+        let has_exited_late = self.state == "failed" && self.main_exited_at > self.deactivated_at;
+        let is_requested = self.has_job || self.state == "inactive" || has_exited_late;
+        self.load_state == "loaded" && !self.is_up() && !self.awaits_auto_restart() && is_requested
+    }
+
+    /// Returns true if the unit is up, and has started less than `limit` ago.
+    pub(super) fn has_started_within(&self, limit: Duration) -> bool {
+        self.is_up() && self.has_been_active() && monotonic_now().saturating_sub(self.activated_at) < limit
+    }
+
     /// Returns the time since the last change of the unit's state.
     pub(super) fn time_in_state(&self) -> Duration {
         monotonic_now().saturating_sub(self.changed_at)

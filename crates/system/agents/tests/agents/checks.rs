@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-fn check_request(action: OpAction, args: &[&str]) -> OpRequest {
+pub fn check_request(action: OpAction, args: &[&str]) -> OpRequest {
     let mut spec = resource_spec(AgentClass::Heartbeat, "check", args, ResourceKind::Script);
     spec.exclusive_objects.clear();
     spec.on_stop_fail = OnStopFail::Ignore;

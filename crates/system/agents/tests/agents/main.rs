@@ -31,4 +31,5 @@ mod units;
 mod units_external;
 mod unknown;
 mod unreliable_status;
+mod upgrades;
 mod watched_units;

@@ -9,6 +9,7 @@ mod poller;
 pub(crate) mod priority;
 mod receive;
 mod results;
+mod shutdown_risk;
 pub(crate) mod threads;
 
 use crate::core_loop::poller::Poller;
@@ -29,6 +30,7 @@ use crate::persistence::recorder::Recorder;
 use crate::persistence::volatile::LeaseFile;
 use hearth_controller::{AddressDuties, BarrierAction, Controller, Input, Output, PersistBarrier, ReloadPrecedence};
 use hearth_types::Timestamp;
+use shutdown_risk::ShutdownRisk;
 use std::collections::VecDeque;
 use std::os::fd::AsFd;
 use std::sync::mpsc;
@@ -100,6 +102,7 @@ pub(crate) struct CoreLoop {
     duties: Option<AddressDuties>,
     /// True if resources are active on this node, as last reported to the main thread.
     holds_resources: bool,
+    shutdown_risk: ShutdownRisk,
     /// True if `duties` or `holds_resources` may have changed since they were sent.
     are_duties_stale: bool,
     /// The earliest time at which the duties may be computed again.
@@ -132,6 +135,7 @@ impl CoreLoop {
             is_listening: true,
             duties: None,
             holds_resources: false,
+            shutdown_risk: ShutdownRisk::default(),
             are_duties_stale: true,
             duties_due_at: Timestamp::ZERO,
             invariants: std::env::var_os("HEARTH_CHECK_INVARIANTS").map(|_| Default::default()),
@@ -177,6 +181,7 @@ impl CoreLoop {
     /// Sends the address duties to the main thread if they have changed. Computing them is expensive, so the
     /// `heartbeat` thread hands the loop over to the `decisions` thread instead.
     fn publish_duties(&mut self) {
+        self.publish_shutdown_risk();
         if !self.are_duties_stale {
             return;
         }
@@ -412,6 +417,7 @@ impl CoreLoop {
             sender.paths.next_deadline(),
             self.refused_packets.next_deadline(),
             self.are_duties_stale.then_some(self.duties_due_at),
+            self.shutdown_risk.due_at,
             self.core.recorder.as_ref().and_then(Recorder::next_deadline),
         ];
         let poll_only = self.has_backlog || !sender.link_changes.is_empty();

@@ -32,7 +32,7 @@ use crate::resources::readiness::ReadinessTester;
 use anyhow::anyhow;
 use hearth_agents::process::Reaper;
 use hearth_agents::runner::Agents;
-use hearth_agents::script::SuspendInhibitor;
+use hearth_agents::script::{Inhibitor, PackageManager};
 use hearth_api::Reply;
 use hearth_config::{Config, FenceKind};
 use hearth_controller::{Input, Output};
@@ -43,6 +43,7 @@ use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinHandle;
 
+const SUSPEND_REASON: &str = "This node is running cluster resources";
 /// How long alert scripts may keep running after everything else has shut down.
 const ALERT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The smallest step of the wall clock, in milliseconds, that is reported to the controller.
@@ -66,7 +67,8 @@ pub(crate) struct MainThread {
     slots: SlotThread,
     fence_metadata: devices::MetadataCache,
     disk_locks: TiebreakerThread,
-    suspend: SuspendInhibitor,
+    suspend: Inhibitor,
+    shutdown: Inhibitor,
     clients: ControlClients,
     reply_worker: ReplyWorker,
     reviews: background::ReviewSender,
@@ -152,7 +154,8 @@ impl MainThread {
             slots,
             fence_metadata: devices::MetadataCache::default(),
             disk_locks,
-            suspend: SuspendInhibitor::default(),
+            suspend: Inhibitor::for_suspend(),
+            shutdown: Inhibitor::for_shutdown(),
             reply_worker: ReplyWorker::start(clients.clone()),
             reviews,
             clients,
@@ -195,7 +198,8 @@ impl MainThread {
                         match message {
                             MainMessage::Output(output) => reason = self.execute_output(*output).or(reason),
                             MainMessage::Duties(duties) => self.addresses.on_duties(&self.config, *duties),
-                            MainMessage::HoldsResources(holds) => self.suspend.set_inhibited(holds),
+                            MainMessage::HoldsResources(holds) => self.suspend.set_reason(holds.then(|| SUSPEND_REASON.into())),
+                            MainMessage::ShutdownRisk(reason) => self.shutdown.set_reason(reason),
                             MainMessage::AboutToReset(resources, done) => {
                                 tracing::error!("resetting this machine now: {resources} has not stopped");
                                 self.history.sync(done);
@@ -464,6 +468,7 @@ fn build_agents(config: &Config, dirs: &Directories, addresses: &Arc<AddressAgen
     let on_exit = Arc::new(move |resource| to_loop.send_input(Input::ProcessExited { resource }));
     let agents =
         Agents::new(script_settings(config, dirs), addresses.clone()).with_mounts(&config.resources, &config.mounts);
+    let agents = agents.with_package_manager(PackageManager::default().with_checks_of(&config.resources));
     let is_native = !LocalEnvironment::new(&dirs.config).has_virtual_mac_script();
     let agents = if is_native { agents.with_virtual_macs(addresses.clone()) } else { agents };
     agents.with_exit_callback(on_exit).with_wait_callback(Box::new(move |id, reason| {

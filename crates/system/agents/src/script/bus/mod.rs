@@ -1,13 +1,13 @@
 //! Access to systemd over the D-Bus system bus. A query on the bus takes a fraction of a millisecond, whereas
 //! `systemctl` needs a new process.
 
+mod inhibitor;
 mod jobs;
 #[cfg(test)]
 mod mock;
-mod suspend;
 
+pub use inhibitor::Inhibitor;
 pub(super) use jobs::{UnitJob, run};
-pub use suspend::SuspendInhibitor;
 
 use super::state::{self, UnitState};
 use std::collections::{BTreeMap, HashMap};
