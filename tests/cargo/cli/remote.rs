@@ -6,10 +6,11 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 /// A fake `ssh [OPTION...] -- HOST COMMAND`. The host `dead` is unreachable, `frozen` never responds, and all others
-/// are the local host.
+/// are the local host. `talkative` prints a banner.
 const FAKE_SSH_SCRIPT: &str = "#!/bin/sh\nuntil [ \"$1\" = -- ]; do shift; done\nhost=$2\nshift 2\n\
                    [ \"$host\" != dead ] || { echo 'No route to host' >&2; exit 255; }\n\
-                   [ \"$host\" != frozen ] || exec sleep 600\nexec sh -c \"$*\"\n";
+                   [ \"$host\" != frozen ] || exec sleep 600\n[ \"$host\" != talkative ] || printf '{ Welcome }'\n\
+                   exec sh -c \"$*\"\n";
 
 fn run_hearth(dir: &Path, daemon: &MockDaemon, args: &[&str]) -> Output {
     let ssh = dir.join("ssh");
@@ -54,7 +55,7 @@ fn remote_command_has_the_same_output_and_exit_code() {
 fn worst_cluster_is_listed_first_even_if_nodes_do_not_respond() {
     let dir = tempfile::tempdir().expect("a directory");
     let list = dir.path().join("clusters");
-    std::fs::write(&list, "# all of ours\nshop frozen dead web2\nmail dead\n").expect("a list");
+    std::fs::write(&list, "# all of ours\nshop frozen dead talkative\nmail dead\n").expect("a list");
     let daemon = MockDaemon::start(MockBehavior::Replies(replies("healthy")));
     let args = ["status", "--all-clusters", "--exit-code", "--clusters", list.to_str().expect("UTF-8")];
     let output = run_hearth(dir.path(), &daemon, &args);
@@ -87,9 +88,11 @@ fn only_the_node_option_of_hearth_is_removed_from_a_remote_command() {
         ("configure add primitive p x --node b --yes", "configure add --yes primitive p x"),
         ("--node a configure add -- primitive p x --node b", "configure add -- primitive p x --node b"),
         ("--node a status --node b", "status"),
+        // Within single quotes, fish would take `\'` for a quote, and csh would expand `!`.
+        (r"--node a why it's!x\", r"why 'it'\''s'\!'x'\\''"),
     ] {
         let args: Vec<&str> = typed.split(' ').collect();
-        let output = run_with_fake_ssh(dir.path(), "for word; do :; done; echo \"$word\"", &args);
+        let output = run_with_fake_ssh(dir.path(), "for word; do :; done; printf '%s\\n' \"$word\"", &args);
         assert_eq!(lossy_text(&output.stdout), format!("hearth {sent}\n"), "{}", lossy_text(&output.stderr));
     }
 }
@@ -106,6 +109,28 @@ fn a_host_name_is_not_run_by_the_remote_shell() {
     assert!(!dir.path().join("executed").exists());
     let resolved = std::fs::read_to_string(dir.path().join("resolved")).expect("the script ran");
     assert_eq!(resolved, "ahostsv4 -- web1\nahostsv4 -- $(>executed)\n");
+}
+
+/// Harm: a banner hides the first response of a node, and the migration never begins.
+#[test]
+fn migrate_skips_a_banner_that_is_neither_text_nor_a_whole_line() {
+    let dir = tempfile::tempdir().expect("a directory");
+    for (name, script) in [("id", "echo 0"), ("hearth", r#"read -r _; echo '{"Failed":"no manager is running"}'"#)] {
+        std::fs::write(dir.path().join(name), format!("#!/bin/sh\n{script}\n")).expect("a script");
+        std::fs::set_permissions(dir.path().join(name), PermissionsExt::from_mode(0o755)).expect("a program");
+    }
+    let ssh = r#"printf 'Gr\374ezi\nWelcome'; shift $(($# - 1)); PATH=$PWD:$PATH exec sh -c "$1""#;
+    let error = lossy_text(&run_with_fake_ssh(dir.path(), ssh, &["migrate", "web1", "web2"]).stderr);
+    assert!(error.starts_with("hearth: web1: no manager is running"), "{error}");
+}
+
+/// Harm: a login that runs no command, such as a menu, counts as a step that has succeeded.
+#[test]
+fn a_login_that_ignores_the_script_is_an_error() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let args = ["setup", "web1", "web2", "--address", "192.0.2.50"];
+    let error = lossy_text(&run_with_fake_ssh(dir.path(), "cat >/dev/null; echo Log in as admin", &args).stderr);
+    assert_eq!(error, "hearth: cannot run commands as root on web1: Log in as admin\n");
 }
 
 /// Harm: no cluster is queried, but the exit code reports to the monitoring that all clusters are healthy.

@@ -12,9 +12,9 @@ use std::process::{Output, Stdio};
 use std::time::Duration;
 
 /// A replacement for ssh. It leaves the script in a file, which the test runs on the owner, and waits for the exit code
-/// and stderr.
+/// and the output.
 const FAKE_SSH: &str = "#!/bin/sh\ncat >/mnt/script.new\nmv /mnt/script.new /mnt/script\n\
-                   until [ -s /mnt/code ]; do sleep 0.01; done\ncat /mnt/words >&2\nread -r code </mnt/code\nrm /mnt/code\n\
+                   until [ -s /mnt/code ]; do sleep 0.01; done\ncat /mnt/output\ncat /mnt/words >&2\nread -r code </mnt/code\nrm /mnt/code\n\
                    exit \"$code\"\n";
 
 /// Runs a drill on `b`, and executes on `a` the scripts that the drill sends through ssh.
@@ -38,6 +38,7 @@ fn run_drill_of(testbed: &Testbed, group: &str, args: &[&str]) -> Output {
             std::fs::remove_file(host_dir.join("script")).unwrap();
             let mut shell = lab.host("a").unwrap().command("sh");
             let output = shell.args(["-c", &script]).env("PATH", &path).output().unwrap();
+            std::fs::write(host_dir.join("output"), output.stdout).unwrap();
             std::fs::write(host_dir.join("words"), output.stderr).unwrap();
             std::fs::write(host_dir.join("code.new"), format!("{}\n", output.status.code().unwrap())).unwrap();
             std::fs::rename(host_dir.join("code.new"), host_dir.join("code")).unwrap();

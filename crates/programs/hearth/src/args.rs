@@ -185,6 +185,9 @@ pub(crate) enum Command {
     /// The helper that `hearth migrate` runs on each node
     #[command(hide = true)]
     MigrateNode,
+    /// The helper that `hearth setup` runs on each node
+    #[command(hide = true)]
+    ProbePaths { token: String, sender: String, targets: Vec<String> },
     /// Create a cluster from machines on which Hearth is installed, using ssh
     Setup(crate::setup::SetupOptions),
     /// Move this node's groups away and shut down hearthd; with --all, stop the whole cluster

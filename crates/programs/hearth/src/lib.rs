@@ -234,6 +234,7 @@ fn dispatch_command(command: Command, socket: &Path) -> Result<Exit, CliError> {
         Command::Import(command) => import::run(&command),
         Command::Migrate(options) => migrate::run(&options),
         Command::MigrateNode => migrate::serve_requests(socket),
+        Command::ProbePaths { token, sender, targets } => setup::paths::exchange_probes(&token, &sender, &targets),
         Command::Setup(options) => setup::run(&options),
         Command::Stop(options) => commands::stop_daemon(socket, &options),
         Command::Demo(options) => demo::run(&options, &style),

@@ -13,14 +13,12 @@ use std::time::Duration;
 
 /// The timeout for a helper's response, which is longer than any step takes.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
-const HELPER_COMMAND: &str =
-    "if [ \"$(id -u)\" = 0 ]; then exec hearth migrate-node; else exec sudo -n hearth migrate-node; fi";
 
 /// The ssh connection to the helper on one node.
 pub(super) struct HelperSession {
     host: SshHost,
     child: Child,
-    lines: Receiver<String>,
+    lines: Receiver<Vec<u8>>,
 }
 
 /// The sessions with all nodes, and the state of each node when the command began.
@@ -37,12 +35,12 @@ pub(super) fn unexpected_response() -> CliError {
 impl HelperSession {
     fn open(name: &str) -> Result<HelperSession, CliError> {
         let host = SshHost::new(name)?;
-        let mut child = host.spawn(HELPER_COMMAND)?;
+        let mut child = host.spawn("hearth migrate-node")?;
 
         let (sender, lines) = channel();
         if let Some(output) = child.stdout.take() {
             std::thread::spawn(move || {
-                BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+                BufReader::new(output).split(b'\n').map_while(Result::ok).try_for_each(|line| sender.send(line))
             });
         }
         Ok(HelperSession { host, child, lines })
@@ -58,7 +56,7 @@ impl HelperSession {
         loop {
             let Ok(line) = self.lines.recv_timeout(RESPONSE_TIMEOUT) else { return Err(self.connection_lost()) };
             // Skip lines that are not JSON responses, because a login script may print to stdout.
-            match serde_json::from_str(&line) {
+            match serde_json::from_slice(&line) {
                 Ok(HelperResponse::Failed(reason)) => {
                     return Err(CliError::new(Exit::Error, format!("{}: {reason}", self.host.name())));
                 }

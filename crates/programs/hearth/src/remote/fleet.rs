@@ -150,7 +150,10 @@ async fn query_node(host: SshHost) -> anyhow::Result<(SshHost, Status)> {
     let output = output.map_err(|error| super::spawn_error(&error))?;
 
     if output.status.success() {
-        let status = serde_json::from_slice(&output.stdout);
+        // The login shell may have printed a banner, with braces of its own.
+        let text = String::from_utf8_lossy(&output.stdout);
+        let status = text.match_indices('{').find_map(|(start, _)| serde_json::from_str(&text[start..]).ok());
+        let status = status.map_or_else(|| serde_json::from_str(&text), Ok);
         return status.map(|status| (host.clone(), status)).with_context(|| host.name().to_owned());
     }
     // The first line describes the error, and the others the remedy.

@@ -6,9 +6,10 @@ use crate::error::{CliError, Exit};
 use crate::output::quote_argument;
 use hearth_display::{sanitize, shell_quote};
 use std::ffi::{OsStr, OsString};
-use std::io::{ErrorKind, IsTerminal, Write};
+use std::io::{BufRead, BufReader, ErrorKind, IsTerminal, Write};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 /// Returns the ssh client to run. `HEARTH_SSH` overrides it, for a client with another name or a wrapper script.
 fn ssh_program() -> OsString {
@@ -26,6 +27,9 @@ const SSH_OPTIONS: [&str; 4] = ["-o", "LogLevel=ERROR", "-o", "ConnectTimeout=10
 
 /// The exit code of ssh itself when it cannot connect.
 const SSH_CONNECTION_FAILED: i32 = 255;
+
+/// The line that every script prints first. Any earlier output comes from the login shell.
+const START_MARKER: &str = "hearth: the script has started\n";
 
 /// The name of a remote host, which is safe to pass to ssh.
 #[derive(Clone, Debug)]
@@ -55,12 +59,15 @@ impl SshHost {
         let mut command = Command::new(ssh_program());
         command.args(SSH_OPTIONS).args(on_terminal.then_some("-t")).arg("--").arg(&self.0);
         let line: Vec<OsString> =
-            std::iter::once("hearth".into()).chain(arguments.iter().map(|argument| shell_quote(argument))).collect();
+            std::iter::once("hearth".into()).chain(arguments.iter().map(quote_for_login)).collect();
         spawn_error(&command.arg(line.join(OsStr::new(" "))).exec())
     }
 
-    /// Starts a shell command on the host, with pipes for stdin, stdout and stderr.
-    pub(crate) fn spawn(&self, command: &str) -> Result<std::process::Child, CliError> {
+    /// Starts `program` on the host, as root or through sudo, with pipes for stdin, stdout and stderr. `program` may have
+    /// arguments, but no quotes. Its output begins on a new line, whatever the login shell has printed.
+    pub(crate) fn spawn(&self, program: &str) -> Result<Child, CliError> {
+        // The login shell may be fish or csh, so it gets only a simple command.
+        let command = format!("exec sh -c 'echo; [ \"$(id -u)\" = 0 ] && exec {program}; exec sudo -n {program}'");
         let mut ssh = Command::new(ssh_program());
         ssh.args(SSH_OPTIONS).arg("--").arg(&self.0).arg(command);
         ssh.stdin(Stdio::piped())
@@ -75,25 +82,69 @@ impl SshHost {
     /// # Errors
     /// Fails if the host is not reachable or the script fails. The message includes the script's stderr.
     pub(crate) fn run_script(&self, script: &str) -> Result<String, CliError> {
-        let shell = "if [ \"$(id -u)\" = 0 ]; then exec sh -s; else exec sudo -n sh -s; fi";
-        let mut child = self.spawn(shell)?;
+        self.start_script(script)?.finish()
+    }
 
+    /// Starts a script like [`Self::run_script`], and leaves its stdin open.
+    pub(crate) fn start_script(&self, script: &str) -> Result<RunningScript<'_>, CliError> {
+        let mut child = self.spawn("sh -s")?;
+        let script = format!("printf '{START_MARKER}'\nPATH=$PATH:/usr/sbin:/sbin\n{script}");
         // The pipe buffer is larger than any of Hearth's scripts, so the write does not block. If nothing reads the
         // script, the pipe closes when ssh exits.
-        let written = child.stdin.take().map(|mut stdin| stdin.write_all(script.as_bytes()));
-        let output = child.wait_with_output().map_err(|error| spawn_error(&error))?;
+        let is_written = child.stdin.as_mut().is_some_and(|stdin| stdin.write_all(script.as_bytes()).is_ok());
+        Ok(RunningScript { host: &self.0, child, is_written, stdout: Vec::new() })
+    }
+}
 
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        let stderr = stderr.trim();
-        match output.status.code() {
-            Some(0) if !matches!(written, Some(Err(_))) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            Some(SSH_CONNECTION_FAILED) => {
-                Err(CliError::new(Exit::Error, format!("cannot connect to {}: {stderr}", self.0))
-                    .help(format!("this command must work without a prompt: ssh {} true", quote_argument(&self.0))))
-            }
-            _ => Err(CliError::new(Exit::Error, format!("the command failed on {}: {stderr}", self.0))),
+/// A script that is running on another host.
+pub(crate) struct RunningScript<'a> {
+    host: &'a str,
+    child: Child,
+    is_written: bool,
+    /// The output that has been read so far.
+    stdout: Vec<u8>,
+}
+
+impl RunningScript<'_> {
+    /// Waits until the script has printed a line, or has ended.
+    pub(crate) fn wait_for_line(&mut self) {
+        // A buffer of one byte leaves all later output in the pipe.
+        let Some(mut pipe) = self.child.stdout.as_mut().map(|pipe| BufReader::with_capacity(1, pipe)) else { return };
+        let mut has_started = false;
+        while pipe.read_until(b'\n', &mut self.stdout).is_ok_and(|length| length > 0) && !has_started {
+            has_started = self.stdout.ends_with(START_MARKER.as_bytes());
         }
     }
+
+    /// Closes the script's stdin, waits for its end, and returns its output. Fails like [`SshHost::run_script`].
+    pub(crate) fn finish(self) -> Result<String, CliError> {
+        let RunningScript { host, child, is_written, stdout } = self;
+        let output = child.wait_with_output().map_err(|error| spawn_error(&error))?;
+        let stdout = String::from_utf8_lossy(&[stdout, output.stdout].concat()).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let stderr = stderr.trim();
+        match (output.status.code(), stdout.split_once(START_MARKER)) {
+            (Some(0), Some((_, text))) if is_written => Ok(text.to_owned()),
+            (Some(SSH_CONNECTION_FAILED), _) => {
+                Err(CliError::new(Exit::Error, format!("cannot connect to {host}: {stderr}"))
+                    .help(format!("this command must work without a prompt: ssh {} true", quote_argument(host))))
+            }
+            (_, Some(_)) => Err(CliError::new(Exit::Error, format!("the command failed on {host}: {stderr}"))),
+            (_, None) => {
+                let output = format!("{}\n{stderr}", stdout.trim());
+                Err(CliError::new(Exit::Error, format!("cannot run commands as root on {host}: {}", output.trim())))
+            }
+        }
+    }
+}
+
+/// Quotes a word for any login shell. Between single quotes, fish still interprets `\`, and csh `!`.
+fn quote_for_login(word: &OsString) -> OsString {
+    if shell_quote(word) == *word {
+        return word.clone();
+    }
+    let escape = |&byte: &u8| if b"'\\!".contains(&byte) { vec![b'\'', b'\\', byte, b'\''] } else { vec![byte] };
+    OsString::from_vec([vec![b'\''], word.as_bytes().iter().flat_map(escape).collect(), vec![b'\'']].concat())
 }
 
 fn spawn_error(error: &std::io::Error) -> CliError {

@@ -44,7 +44,7 @@ configure_redis() {
     [ "$port" != 0 ] && check="$2-cli -h $host -p $port ping"
 }
 
-# print_check SERVICE: prints a check that passes now, or that follows from the configuration of a server that is not running.
+# print_check SERVICE: prints `passed` and a check that passes now, or only the check if it follows from the configuration of a stopped server.
 print_check() {
     case $1 in
     postgresql | postgresql[-@]*) configure_postgresql "$1" ;;
@@ -55,7 +55,7 @@ print_check() {
     esac
     is_sure=$?
     command -v "${check%% *}" >/dev/null || return 0
-    # shellcheck disable=SC2086
-    HOME=/ timeout 5 $check >/dev/null || { pgrep -x "$server" >/dev/null; [ $? = 1 ] && [ $is_sure = 0 ]; } || return 0
+    # shellcheck disable=SC2015,SC2086
+    HOME=/ timeout 5 $check >/dev/null && echo passed || { pgrep -x "$server" >/dev/null; [ $? = 1 ] && [ $is_sure = 0 ]; } || return 0
     echo "check $check"
 }

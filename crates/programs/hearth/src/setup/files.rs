@@ -1,8 +1,9 @@
 //! Generates the files of a new cluster from the survey of its nodes.
 
 use super::SetupOptions;
+use super::paths::SharedNetwork;
 use super::services::{ServiceTests, is_web_service};
-use super::survey::{Interface, SurveyedNode};
+use super::survey::SurveyedNode;
 use crate::check::forecast::Forecast;
 use crate::error::{CliError, Exit};
 use crate::hearthd_check::parse_config;
@@ -18,51 +19,29 @@ pub(super) struct GeneratedFiles {
     pub(super) notes: Vec<String>,
 }
 
-/// Generates ha.cf and haresources. `has_broadcast` tests the network of an interface of the first node.
+/// Generates ha.cf and haresources.
 ///
 /// # Errors
-/// Fails if the nodes share no network, no shared network contains the address, or the test fails.
+/// Fails if the nodes have reached each other on no network, or no shared network contains the address.
 pub(super) fn generate_files(
     nodes: &[SurveyedNode],
     options: &SetupOptions,
     tests: &ServiceTests,
-    has_broadcast: &dyn Fn(&Interface) -> Result<bool, CliError>,
+    networks: &[SharedNetwork],
 ) -> Result<GeneratedFiles, CliError> {
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
-    let networks = shared_networks(nodes);
-    if networks.is_empty() {
-        let error = CliError::new(Exit::Error, format!("{} share no IPv4 network", names.join(" and ")));
-        return Err(error.help("check with `ip addr` on each node; they need one common network, and two are better"));
+    if !networks.iter().any(|network| network.has_unicast) {
+        let text = format!("{} do not reach each other on any IPv4 network", names.join(" and "));
+        return Err(CliError::new(Exit::Error, text)
+            .help("check with `ip addr` on each node; they need one common network, and two are better")
+            .help("allow UDP port 694 between them in every firewall; see hearth-install(7)"));
     }
 
     let SetupOptions { name, address, service: services, .. } = options;
-    let mut ha_cf =
-        format!("cluster {name}\nnode {}\n\n# Heartbeats on every network that all nodes share.\n", names.join(" "));
-    let (address, mut notes) = (qualify_address(&networks, address)?, Vec::new());
-    for network in &networks {
-        let first = &network[0].name;
-        let has_one_name = network.iter().all(|interface| interface.name == *first);
-        if has_one_name && has_broadcast(network[0])? {
-            let _ = writeln!(ha_cf, "bcast {first}");
-        } else if has_one_name {
-            ha_cf.extend(network.iter().map(|interface| format!("ucast {first} {}\n", interface.address)));
-            notes.push(format!(
-                "a test broadcast on {first} did not arrive, so heartbeats use unicast there. In a cloud, ARP does not move \
-                 an address either: see `assigned::` in hearth-addresses(7)"
-            ));
-        } else {
-            // Each node uses the lines that name one of its own interfaces and the address of another node.
-            for (index, local) in network.iter().enumerate() {
-                for (_, other) in network.iter().enumerate().filter(|(other, _)| *other != index) {
-                    let _ = writeln!(ha_cf, "ucast {} {}", local.name, other.address);
-                }
-            }
-        }
-    }
-
-    if networks.len() == 1 {
-        notes.push("there is only one heartbeat path; a second network or a serial line is recommended".into());
-    }
+    let (address, mut notes) = (qualify_address(networks, address)?, tests.notes.clone());
+    let mut ha_cf = format!("cluster {name}\nnode {}\n\n", names.join(" "));
+    ha_cf.push_str("# Heartbeats on every network on which all nodes have reached each other.\n");
+    ha_cf.push_str(&heartbeat_lines(networks, &mut notes));
 
     let common_gateway = nodes[0].gateway.filter(|gateway| nodes.iter().all(|node| node.gateway == Some(*gateway)));
     if let Some(gateway) = common_gateway {
@@ -98,7 +77,8 @@ pub(super) fn generate_files(
     notes.extend(name_resolution_notes(nodes));
     if tests.check.is_none() && !services.is_empty() {
         notes.push(
-            "a service that hangs will not be noticed; add a request with --check, such as http://ADDRESS/health"
+            "no check has passed, so a service that hangs will not be noticed. Start the service on one node first, \
+             or add a request with --check, such as http://ADDRESS/health"
                 .into(),
         );
     }
@@ -124,21 +104,42 @@ fn describe_missing_failover(ha_cf: &str, haresources: &str) -> Option<String> {
     ))
 }
 
-/// Returns, for each network that all nodes share, the interfaces in that network in the order of the nodes.
-fn shared_networks(nodes: &[SurveyedNode]) -> Vec<Vec<&Interface>> {
-    let (first, others) = nodes.split_first().expect("there are machines");
-    let in_network =
-        |node: &'_ SurveyedNode, network| node.interfaces.iter().position(|interface| interface.network() == network);
-    let mut networks: Vec<Vec<&Interface>> = Vec::new();
-    for interface in &first.interfaces {
-        let indices: Option<Vec<usize>> = others.iter().map(|other| in_network(other, interface.network())).collect();
-        let is_new = !networks.iter().any(|network| network[0].network() == interface.network());
-        if let (Some(indices), true) = (indices, is_new) {
-            let peer_interfaces = others.iter().zip(indices).map(|(other, index)| &other.interfaces[index]);
-            networks.push(std::iter::once(interface).chain(peer_interfaces).collect());
+/// Returns the lines for the heartbeat paths, and adds notes about the networks.
+fn heartbeat_lines(networks: &[SharedNetwork], notes: &mut Vec<String>) -> String {
+    let (mut lines, mut used_interfaces) = (String::new(), Vec::new());
+    for SharedNetwork { interfaces, has_unicast, has_broadcast } in networks {
+        let first = &interfaces[0].name;
+        let has_one_name = interfaces.iter().all(|interface| interface.name == *first);
+        if used_interfaces.contains(&first) {
+            // A second network on the same interface is no second path.
+            continue;
+        } else if !has_unicast {
+            notes.push(format!(
+                "test packets on {first} did not arrive, so it carries no heartbeats. If it connects the nodes, allow UDP port 694 there"
+            ));
+            continue;
+        } else if has_one_name && *has_broadcast {
+            let _ = writeln!(lines, "bcast {first}");
+        } else if has_one_name {
+            lines.extend(interfaces.iter().map(|interface| format!("ucast {first} {}\n", interface.address)));
+            notes.push(format!(
+                "a test broadcast on {first} did not arrive, so heartbeats use unicast there. In a cloud, ARP does not move \
+                 an address either: see `assigned::` in hearth-addresses(7)"
+            ));
+        } else {
+            // Each node uses the lines that name one of its own interfaces and the address of another node.
+            for local in interfaces {
+                let peers = interfaces.iter().filter(|peer| *peer != local);
+                lines.extend(peers.map(|peer| format!("ucast {} {}\n", local.name, peer.address)));
+            }
         }
+        used_interfaces.push(first);
     }
-    networks
+
+    if used_interfaces.len() == 1 {
+        notes.push("there is only one heartbeat path; a second network or a serial line is recommended".into());
+    }
+    lines
 }
 
 fn address_error(address: &str) -> CliError {
@@ -152,10 +153,11 @@ pub(super) fn parse_ip(address: &str) -> Result<Ipv4Addr, CliError> {
 }
 
 /// Returns the virtual IP with its prefix length, and with its interface if that has the same name on all nodes.
-fn qualify_address(networks: &[Vec<&Interface>], address: &str) -> Result<String, CliError> {
+fn qualify_address(networks: &[SharedNetwork], address: &str) -> Result<String, CliError> {
     let (ip, prefix) = address.split_once('/').unwrap_or((address, ""));
     let parsed = parse_ip(address)?;
-    let Some(network) = networks.iter().find(|network| network[0].contains(parsed)) else {
+    let Some(network) = networks.iter().map(|network| &network.interfaces).find(|network| network[0].contains(parsed))
+    else {
         let error = CliError::new(Exit::Error, format!("{ip} is not in a network that all nodes share"));
         return Err(error.help("choose a free address in the network that the clients use"));
     };
@@ -204,7 +206,11 @@ mod tests {
             options: SetupOptions,
         }
         let options = Arguments::parse_from(format!("setup a b {arguments}").split(' ')).options;
-        generate_files(nodes, &options, tests, &|_| Ok(true))
+        let mut networks = super::super::paths::shared_networks(nodes);
+        for network in &mut networks {
+            (network.has_unicast, network.has_broadcast) = (true, true);
+        }
+        generate_files(nodes, &options, tests, &networks)
     }
 
     /// Harm: the operator believes that a new cluster will fail over, or a database is allowed to run twice.
@@ -239,7 +245,7 @@ mod tests {
             ("pg_isready::-p::5432", Some("timeout start 1h check")),
             ("redis-cli::ping", None),
         ] {
-            let tests = ServiceTests { check: Some(check.into()), readiness: Vec::new() };
+            let tests = ServiceTests { check: Some(check.into()), ..ServiceTests::default() };
             let files = generate(&nodes, "--address 10.0.0.50 --service shop", &tests).expect("files");
             assert_eq!(files.ha_cf.lines().find(|line| line.ends_with(" check")), expected);
         }
@@ -258,7 +264,8 @@ mod tests {
             ),
         ];
 
-        let tests = ServiceTests { check: Some("10.0.0.50:80".into()), readiness: vec!["nginx::-t"] };
+        let tests =
+            ServiceTests { check: Some("10.0.0.50:80".into()), readiness: vec!["nginx::-t".into()], notes: Vec::new() };
         let arguments = "--address 10.0.0.50 --service nginx --name shop --alert ops@example.org";
         let files = generate(&nodes, arguments, &tests).expect("files");
         assert_eq!(files.haresources, "web1 name::shop 10.0.0.50/24/eth0 nginx check::10.0.0.50:80 ready::nginx::-t\n");

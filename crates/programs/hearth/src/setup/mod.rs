@@ -1,8 +1,8 @@
 //! `hearth setup`: creates a cluster from unconfigured hosts, using the user's own ssh.
 
-mod broadcast;
 mod files;
 pub(crate) mod join;
+pub(crate) mod paths;
 mod services;
 mod steps;
 mod survey;
@@ -68,12 +68,11 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
 
     let service = options.service.iter().map(|name| services::prefer_unit(&nodes, name)).collect::<Result<_, _>>()?;
     let options = &SetupOptions { service, ..options.clone() };
-    let has_broadcast = |interface: &_| broadcast::is_broadcast_delivered(&nodes, interface);
     let mut tests = services::find_tests(&nodes, &options.service, ip)?;
     if let Some(check) = &options.check {
         tests.check = Some(check.strip_prefix("check::").unwrap_or(check).to_owned());
     }
-    let mut files = generate_files(&nodes, options, &tests, &has_broadcast)?;
+    let mut files = generate_files(&nodes, options, &tests, &paths::probe_networks(&nodes)?)?;
     trial::check_on_nodes(&nodes, &mut files, &ip.to_string())?;
     confirm_setup(&nodes, &files, options)?;
 

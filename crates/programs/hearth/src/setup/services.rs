@@ -1,17 +1,18 @@
-//! Chooses the check and the readiness tests of the services. A test is chosen only if the nodes show that it works,
+//! Chooses the check and the readiness tests of the services. A test is chosen only if it has passed on a node,
 //! because a check that never passes would keep the service down.
 
 use super::survey::SurveyedNode;
 use crate::error::CliError;
-use hearth_display::shell_quote;
+use hearth_display::{sanitize, shell_quote};
 use std::net::Ipv4Addr;
 
-/// The services that can test their own configuration, each with the program and its arguments.
-const READINESS_TESTS: [(&str, &str); 4] = [
-    ("nginx", "nginx::-t"),
-    ("apache2", "apachectl::configtest"),
-    ("httpd", "apachectl::configtest"),
-    ("haproxy", "haproxy::-c::-f::/etc/haproxy/haproxy.cfg"),
+/// The services that can test their own configuration. Each has the command, the option with which both the server and
+/// the command take a configuration file, and the arguments to use if no server is running with that option.
+const READINESS_TESTS: [(&str, &str, &str, &str); 4] = [
+    ("nginx", "nginx -t", "-c", ""),
+    ("apache2", "apachectl configtest", "", ""),
+    ("httpd", "apachectl configtest", "", ""),
+    ("haproxy", "haproxy -c", "-f", " -f /etc/haproxy/haproxy.cfg"),
 ];
 
 /// The line that the script prints before the first line of the web server's response.
@@ -26,7 +27,9 @@ pub(super) struct ServiceTests {
     /// The check, without `check::`.
     pub(super) check: Option<String>,
     /// The readiness tests, without `ready::`.
-    pub(super) readiness: Vec<&'static str>,
+    pub(super) readiness: Vec<String>,
+    /// The notes for the operator about readiness tests that have failed.
+    pub(super) notes: Vec<String>,
 }
 
 /// Returns the name of a service without `systemd:` and `.service`.
@@ -39,10 +42,6 @@ fn plain_name(service: &str) -> &str {
 pub(super) fn is_web_service(service: &str) -> bool {
     ["apache2", "caddy", "envoy", "haproxy", "httpd", "lighttpd", "nginx", "traefik", "varnish"]
         .contains(&plain_name(service))
-}
-
-fn program_of(test: &str) -> &str {
-    test.split("::").next().unwrap_or(test)
 }
 
 /// Returns `systemd:NAME` if every node has a unit that an init script or OCF agent of the same name would hide, and otherwise `service`.
@@ -68,7 +67,14 @@ fn hidden_unit_script(service: &str, root: &str) -> String {
 
 /// Finds the tests of the web servers. If that yields no check, finds one for the first database that allows it.
 pub(super) fn find_tests(nodes: &[SurveyedNode], services: &[String], ip: Ipv4Addr) -> Result<ServiceTests, CliError> {
-    let mut tests = find_web_tests(nodes, services, ip)?;
+    let mut tests = ServiceTests::default();
+    for service in services {
+        add_readiness_test(nodes, plain_name(service), ip, &mut tests)?;
+    }
+    if services.iter().any(|service| is_web_service(service)) {
+        let outputs = nodes.iter().map(|node| node.host.run_script(&start_page_script(node, ip)));
+        tests.check = choose_web_check(&outputs.collect::<Result<Vec<_>, _>>()?.join("\n"), ip);
+    }
     for service in services.iter().filter(|service| !is_web_service(service)) {
         if tests.check.is_none() {
             let outputs = nodes.iter().map(|node| node.host.run_script(&database_script(service)));
@@ -81,47 +87,84 @@ pub(super) fn find_tests(nodes: &[SurveyedNode], services: &[String], ip: Ipv4Ad
 /// Returns a script that prints `check` and a command, if `service` is a database for which that command can pass.
 fn database_script(service: &str) -> String {
     let name = shell_quote(plain_name(service).as_ref());
-    format!("PATH=$PATH:/usr/sbin:/sbin\n{DATABASE_SCRIPT}print_check {} </dev/null 2>/dev/null\n", name.display())
+    format!("{DATABASE_SCRIPT}print_check {} </dev/null 2>/dev/null\n", name.display())
 }
 
-/// Returns the check that the script has printed on every node, unless it cannot be written in haresources.
+/// Returns the check that the script has printed on every node, if it has passed on one and can be written in haresources.
 fn choose_database_check(outputs: &[String]) -> Option<String> {
     let mut commands = outputs.iter().map(|output| output.lines().find_map(|line| line.strip_prefix("check ")));
     let command = commands.next()??;
-    let is_plain = command.chars().all(|character| character.is_ascii_alphanumeric() || " -./=_".contains(character));
-    (is_plain && commands.all(|other| other == Some(command))).then(|| command.replace(' ', "::"))
+    let has_passed = outputs.iter().any(|output| output.lines().any(|line| line == "passed"));
+    (has_passed && is_plain(command) && commands.all(|other| other == Some(command)))
+        .then(|| command.replace(' ', "::"))
 }
 
-/// Looks for the programs of the readiness tests on every node, and requests the start page of a web server there.
-fn find_web_tests(nodes: &[SurveyedNode], services: &[String], ip: Ipv4Addr) -> Result<ServiceTests, CliError> {
-    if !services.iter().any(|service| is_web_service(service)) {
-        return Ok(ServiceTests::default());
-    }
+/// Returns true if a shell and haresources both take the words of `command` literally.
+fn is_plain(command: &str) -> bool {
+    command.chars().all(|character| character.is_ascii_alphanumeric() || " -./=_".contains(character))
+}
 
-    let programs = READINESS_TESTS.map(|(_, test)| program_of(test)).join(" ");
-    let probe = |node: &SurveyedNode| {
-        let address = node.interfaces.iter().find(|interface| interface.contains(ip)).map_or(ip, |own| own.address);
-        node.host.run_script(&format!(
-            "PATH=$PATH:/usr/sbin:/sbin\nfor name in {programs}; do ! command -v $name >/dev/null || echo $name; done\n\
-             timeout 5 bash -c 'exec 3<>/dev/tcp/{address}/80 && printf \"GET / HTTP/1.0\\r\\nHost: {ip}\\r\\n\\r\\n\" >&3 && \
-             printf \"{RESPONSE_PREFIX}\" && head -n 1 <&3' 2>/dev/null </dev/null || true\n"
-        ))
+/// Runs the service's own test on every node, with the files that a running server uses. Adds the test if it has passed
+/// on one node, because a failure on another node is then a fault that the status should show.
+fn add_readiness_test(
+    nodes: &[SurveyedNode],
+    service: &str,
+    ip: Ipv4Addr,
+    tests: &mut ServiceTests,
+) -> Result<(), CliError> {
+    let Some((_, program, option, default)) = READINESS_TESTS.iter().find(|test| test.0 == service) else {
+        return Ok(());
     };
-    Ok(choose_tests(&nodes.iter().map(probe).collect::<Result<Vec<_>, _>>()?.join("\n"), services, ip))
+    // The oldest process in this PID namespace is the server itself, and not a worker or a container.
+    let script =
+        format!("pid=$(pgrep -o -x --ns $$ --nslist pid {service}) && tr '\\0' ' ' </proc/$pid/cmdline || true\n");
+    let servers = nodes.iter().map(|node| node.host.run_script(&script)).collect::<Result<Vec<_>, _>>()?;
+    let arguments = servers.iter().find_map(|server| file_arguments(server, option));
+    let command = format!("{program}{}", arguments.as_deref().unwrap_or(default));
+
+    let mut failures = Vec::new();
+    for node in nodes {
+        let output = node
+            .host
+            .run_script(&format!("cd /; timeout 10 {command} </dev/null 2>&1 && printf '\\npassed' || true\n"))?;
+        // nginx tries to bind the virtual IP only after it has accepted its files. hearthd tolerates that failure too.
+        if !output.ends_with("\npassed") && !output.contains(&format!("bind() to {ip}:")) {
+            let output = output.split_whitespace().collect::<Vec<_>>().join(" ");
+            failures.push(format!("`{command}` has failed on {}: {}", node.name, sanitize(&output)));
+        }
+    }
+    if failures.len() < nodes.len() {
+        tests.readiness.push(command.replace(' ', "::"));
+    } else {
+        failures.push(format!("{service} gets no readiness test; see `ready::` in hearth-readiness(7)"));
+    }
+    tests.notes.extend(failures);
+    Ok(())
 }
 
-/// Chooses the tests from what the script has printed on all nodes.
-fn choose_tests(output: &str, services: &[String], ip: Ipv4Addr) -> ServiceTests {
+/// Returns each `option` of a command line with its absolute path, or `None` if there is none.
+fn file_arguments(command_line: &str, option: &str) -> Option<String> {
+    let words: Vec<&str> = command_line.split_whitespace().collect();
+    let pairs = words.array_windows().filter(|[word, path]| *word == option && path.starts_with('/'));
+    let arguments: String = pairs.map(|[word, path]| format!(" {word} {path}")).collect();
+    Some(arguments).filter(|arguments| !arguments.is_empty() && is_plain(arguments))
+}
+
+/// Returns a script that requests the start page of a web server on `node`. A server that does not accept connections on
+/// a spare loopback address listens only on certain addresses, and may never respond on the virtual IP.
+fn start_page_script(node: &SurveyedNode, ip: Ipv4Addr) -> String {
+    let address = node.interfaces.iter().find(|interface| interface.contains(ip)).map_or(ip, |own| own.address);
+    format!(
+        "timeout 5 bash -c 'exec 3<>/dev/tcp/{address}/80 && printf \"{RESPONSE_PREFIX}\" && : </dev/tcp/127.0.0.2/80 && \
+         printf \"GET / HTTP/1.0\\r\\nHost: {ip}\\r\\n\\r\\n\" >&3 && head -n 1 <&3' 2>/dev/null </dev/null || true\n"
+    )
+}
+
+/// Returns the check of the start page, if every web server that is running has served it.
+fn choose_web_check(output: &str, ip: Ipv4Addr) -> Option<String> {
     let responses: Vec<&str> = output.lines().filter_map(|line| line.strip_prefix(RESPONSE_PREFIX)).collect();
     let is_success = |response: &&str| response.split(' ').nth(1).is_some_and(|code| code.starts_with(['2', '3']));
-    let is_usable = |(name, test): &(&str, &str)| {
-        services.iter().any(|service| plain_name(service) == *name)
-            && output.lines().any(|line| line == program_of(test))
-    };
-    ServiceTests {
-        check: (!responses.is_empty() && responses.iter().all(is_success)).then(|| format!("http://{ip}/")),
-        readiness: READINESS_TESTS.into_iter().filter(is_usable).map(|(_, test)| test).collect(),
-    }
+    (!responses.is_empty() && responses.iter().all(is_success)).then(|| format!("http://{ip}/"))
 }
 
 #[cfg(test)]
@@ -131,15 +174,11 @@ mod tests {
     /// Harm: the start page is forbidden, so the generated check keeps a working site down on every node.
     #[test]
     fn only_tests_that_can_pass_are_chosen() {
-        let choose = |output| choose_tests(output, &["systemd:nginx".into()], Ipv4Addr::new(10, 0, 0, 50));
-        let both = ServiceTests { check: Some("http://10.0.0.50/".into()), readiness: vec!["nginx::-t"] };
-        assert_eq!(choose("nginx\nhaproxy\nresponse HTTP/1.1 200 OK\r\n\nnginx\n"), both);
-        assert_eq!(
-            choose("response HTTP/1.1 301 Moved\r\nresponse HTTP/1.1 403 Forbidden\r\n"),
-            ServiceTests::default()
-        );
-        assert_eq!(choose("response \n"), ServiceTests::default());
-        assert_eq!(choose("nginx\n").check, None);
+        let choose = |output| choose_web_check(output, Ipv4Addr::new(10, 0, 0, 50));
+        assert_eq!(choose("response HTTP/1.1 200 OK\r\n\n"), Some("http://10.0.0.50/".into()));
+        for output in ["response HTTP/1.1 301 Moved\r\nresponse HTTP/1.1 403 Forbidden\r\n", "response \n", "\n"] {
+            assert_eq!(choose(output), None, "{output}");
+        }
     }
 
     /// Harm: the operator's own script is bypassed.
@@ -173,7 +212,9 @@ mod tests {
         let output =
             std::process::Command::new("sh").args(["-c", &script]).env("DIR", directory.path()).output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        choose_database_check(&[String::from_utf8(output.stdout).unwrap()])
+        // The server is running on a second node, where the same command passes.
+        let output = String::from_utf8(output.stdout).unwrap();
+        choose_database_check(&[format!("passed\n{output}"), output])
     }
 
     /// Harm: the check looks for the database where it does not listen, and keeps it down on every node.
@@ -204,8 +245,9 @@ mod tests {
         ] {
             assert_eq!(find_database_check(service, mocks).unwrap_or_default(), expected, "{service}: {mocks}");
         }
-        for other in ["", "check redis-cli -h 10.0.0.2 ping"] {
-            assert_eq!(choose_database_check(&["check redis-cli -h 10.0.0.1 ping".into(), other.into()]), None);
+        let (stopped, running) = ("check redis-cli -h 10.0.0.1 ping", "passed\ncheck redis-cli -h 10.0.0.1 ping");
+        for outputs in [[running, ""], [running, "check redis-cli -h 10.0.0.2 ping"], [stopped, stopped]] {
+            assert_eq!(choose_database_check(&outputs.map(String::from)), None, "{outputs:?}");
         }
     }
 }

@@ -8,7 +8,6 @@ use std::net::Ipv4Addr;
 
 /// A shell script that prints one fact on each line. `ip` is installed on any host that can run hearthd.
 const SURVEY_SCRIPT: &str = r#"
-PATH=$PATH:/usr/sbin:/sbin
 name=
 [ ! -r /etc/ha.d/nodeinfo ] || read -r name </etc/ha.d/nodeinfo
 echo "name ${name:-$(uname -n)}"
@@ -44,7 +43,7 @@ impl Interface {
 }
 
 /// Returns the netmask for a prefix length.
-pub(super) fn netmask(prefix: u8) -> u32 {
+fn netmask(prefix: u8) -> u32 {
     u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0)
 }
 
