@@ -1,5 +1,6 @@
 //! `hearth node add` and `hearth node remove`. Both first show how failover will change.
 
+use crate::agents::configured::agent_config_dir;
 use crate::commands::send_command;
 use crate::connection::{RESPONSE_TIMEOUT, print_reply, query};
 use crate::error::{CliError, Exit};
@@ -143,7 +144,7 @@ fn confirm_change(socket: &Path, change: &NodeListChange, yes: bool) -> Result<(
 
 /// Returns the configuration that the local daemon is running, and its files. `None` if this user may not read it.
 fn running_config(socket: &Path) -> Option<(Config, Sources)> {
-    let directory = Path::new(crate::apply::DEFAULT_CONFIG_DIR);
+    let directory = &agent_config_dir().unwrap_or_else(|| crate::apply::DEFAULT_CONFIG_DIR.into());
     let mut sources: Sources = files::read_sources(directory).ok().filter(|sources| sources.ha_cf.is_some())?;
     if let Ok(Reply::Status { status }) = query(socket, &Request::Status, RESPONSE_TIMEOUT) {
         sources.nodeinfo = Some(status.local);

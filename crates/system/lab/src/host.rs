@@ -17,6 +17,10 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+/// The directories with the real machine's cluster, and with the services that it starts at boot. A host sees them empty.
+const MACHINE_DIRECTORIES: &str =
+    "/etc/ha.d /etc/systemd/system /etc/rc2.d /etc/rc3.d /etc/rc4.d /etc/rc5.d /etc/runlevels";
+
 /// Runs one of the helper's commands: `hold --name N [--room DIR] [--sweep DIR]`,
 /// `serve [--udp PORT] [--http PORT] [--daemon --pidfile FILE]` or `ask --kind KIND --at ADDRESS:PORT`.
 pub fn main(args: Vec<OsString>) -> ExitCode {
@@ -99,6 +103,9 @@ fn prepare_host(name: &str, directory: Option<&Path>) -> anyhow::Result<()> {
     // works without it.
     let _ = mount(Some("sysfs"), "/sys", Some("sysfs"), MsFlags::empty(), none);
     mount(Some("tmpfs"), "/run", Some("tmpfs"), MsFlags::empty(), Some("mode=0755")).context("/run")?;
+    for directory in MACHINE_DIRECTORIES.split(' ').filter(|directory| Path::new(directory).is_dir()) {
+        mount(Some("tmpfs"), directory, Some("tmpfs"), MsFlags::empty(), Some("mode=0755")).context(directory)?;
+    }
 
     // A host needs a new boot id at each power-on, but the kernel's boot id belongs to the real machine.
     let uuid = std::fs::read_to_string("/proc/sys/kernel/random/uuid")?;
