@@ -35,6 +35,7 @@ mod drbd;
 mod drill;
 mod fence;
 mod figures;
+mod first_minute;
 mod five_nodes;
 mod flood;
 mod forecast;

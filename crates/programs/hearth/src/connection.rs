@@ -245,8 +245,17 @@ fn connect(path: &Path) -> Result<UnixStream, CliError> {
 }
 
 fn connect_error(path: &Path, error: &std::io::Error) -> CliError {
+    // A daemon with another socket may have another directory too.
+    let ha_cf = Path::new(crate::apply::DEFAULT_CONFIG_DIR).join("ha.cf");
+    let is_unconfigured = path == Path::new(DEFAULT_SOCKET) && ha_cf.try_exists().is_ok_and(|exists| !exists);
     let path = path.display();
     match error.kind() {
+        ErrorKind::NotFound if is_unconfigured => CliError::new(
+            Exit::NoDaemon,
+            format!("hearthd is not running on this node, which has no {}", ha_cf.display()),
+        )
+        .help(crate::help::FIRST_STEP)
+        .help("to reach an existing cluster, add --node HOST"),
         ErrorKind::NotFound => {
             CliError::new(Exit::NoDaemon, format!("hearthd is not running on this node (no socket {path})"))
                 .help("start it with `systemctl start hearthd`, or run `hearth status` on another node")

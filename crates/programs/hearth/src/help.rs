@@ -7,6 +7,9 @@ use std::io::IsTerminal;
 
 const USAGE: &str = "Usage: hearth [--node HOST] [--socket PATH] COMMAND [OPTIONS]";
 
+/// The first step on a machine without a configuration.
+pub(crate) const FIRST_STEP: &str = "`hearth setup` creates a cluster, and `man hearth-guide` explains each step";
+
 /// The width of the column with the names of commands and tasks.
 const NAME_WIDTH: usize = 13;
 
@@ -19,7 +22,8 @@ pub(crate) fn command_with_help() -> Command {
 
 /// Returns a help text that fits on a terminal of 80 columns and 24 lines.
 fn short_help(cli: &Command) -> String {
-    let mut text = format!("{USAGE}\n\nEveryday:\n{}\nMore commands:\n", describe_commands(cli, EVERYDAY_COMMANDS));
+    let mut text =
+        format!("{USAGE}\n{FIRST_STEP}.\n\nEveryday:\n{}\nMore commands:\n", describe_commands(cli, EVERYDAY_COMMANDS));
     for (task, names) in COMMANDS_BY_TASK {
         let _ = writeln!(text, "  {:NAME_WIDTH$}{}", format!("{task}:"), names.join(", "));
     }
@@ -30,7 +34,7 @@ fn short_help(cli: &Command) -> String {
 ///
 /// Scripts take the first word of each line below `Commands:`, so the tasks are written in the second column.
 pub(crate) fn full_help(cli: &Command) -> String {
-    let mut text = format!("{USAGE}\n\nCommands:\n");
+    let mut text = format!("{USAGE}\n{FIRST_STEP}.\n\nCommands:\n");
     for (task, names) in [("Everyday", EVERYDAY_COMMANDS)].iter().chain(COMMANDS_BY_TASK) {
         let _ = write!(text, "  {:NAME_WIDTH$}--- {task} ---\n{}", "", describe_commands(cli, names));
     }

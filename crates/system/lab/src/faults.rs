@@ -114,7 +114,7 @@ impl Lab {
         }
         rules.push_str(" }\n}\n");
 
-        let mut command = std::process::Command::new("nsenter");
+        let mut command = crate::namespaces::nsenter();
         command.args(["-t", &self.switch().pid().to_string(), "-n", "--", "nft", "-f", "-"]);
         let mut child = command
             .stdin(Stdio::piped())

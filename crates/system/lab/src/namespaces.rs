@@ -113,7 +113,7 @@ impl Namespaces {
 
     /// Returns a command that will run `program` inside the host.
     pub fn command(&self, program: impl AsRef<Path>) -> Command {
-        let mut command = Command::new("nsenter");
+        let mut command = nsenter();
         command.args(["-t", &self.init_pid.to_string(), "-n", "-m", "-u", "-i", "-p", "--"]);
         command.arg(program.as_ref()).current_dir("/").stdin(Stdio::null());
         command
@@ -149,7 +149,7 @@ impl Namespaces {
 
     /// Runs `commands` with `ip -batch` in the host's network namespace. With `force`, failing commands are ignored.
     pub(crate) fn run_ip_batch(&self, commands: &str, force: bool) -> anyhow::Result<()> {
-        let mut command = Command::new("nsenter");
+        let mut command = nsenter();
         command.args(["-t", &self.init_pid.to_string(), "-n", "--", "ip"]);
         if force {
             command.arg("-force");
@@ -254,6 +254,15 @@ impl Drop for Namespaces {
             let _ = self.unshare.wait();
         }
     }
+}
+
+/// Returns a command for `nsenter` that also finds the programs in /usr/sbin, which an ordinary user's `PATH` lacks.
+pub(crate) fn nsenter() -> Command {
+    let mut path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
+    path.push(":/usr/sbin:/sbin");
+    let mut command = Command::new("nsenter");
+    command.env("PATH", path);
+    command
 }
 
 fn read_process(pid: i32) -> Option<Process> {

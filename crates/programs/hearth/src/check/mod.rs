@@ -61,10 +61,9 @@ pub(crate) fn run(options: &CheckOptions, style: &OutputStyle) -> Result<Exit, C
     let Some(config) = &parsed.config else {
         write_stdout(&diagnostics_text)?;
         let errors = format_count(count_diagnostics(&parsed.diagnostics, Level::Error), "error");
-        return Err(CliError::new(
-            Exit::Configuration,
-            format!("{errors} in {}; hearthd would refuse this configuration", directory.display()),
-        ));
+        let text = format!("{errors} in {}; hearthd would refuse this configuration", directory.display());
+        let error = CliError::new(Exit::Configuration, text);
+        return Err(if sources.ha_cf.is_none() { error.help(crate::help::FIRST_STEP) } else { error });
     };
 
     // The cluster starts despite errors in a director's file, but the virtual servers in that file do not.

@@ -1,7 +1,6 @@
 //! The director's control socket. A request and its reply are one line of JSON each.
 
 use hearth_api::{BalanceReply, BalanceRequest};
-use nix::unistd::{Group, chown};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -14,8 +13,6 @@ use tokio::sync::{mpsc, oneshot};
 const MAX_REQUEST_BYTES: u64 = 4096;
 /// How long a client may take to send its request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The group whose members may connect.
-const SOCKET_GROUP: &str = "haclient";
 
 /// A request and the channel for its reply.
 pub(super) type PendingRequest = (BalanceRequest, oneshot::Sender<BalanceReply>);
@@ -29,9 +26,7 @@ pub(super) fn listen(path: &Path) -> io::Result<UnixListener> {
     }
 
     let listener = UnixListener::bind(path)?;
-    if let Ok(Some(group)) = Group::from_name(SOCKET_GROUP) {
-        chown(path, None, Some(group.gid))?;
-    }
+    crate::admin::control::give_to_admins(path)?;
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o660))?;
     Ok(listener)
 }

@@ -70,10 +70,17 @@ pub(crate) fn listen(path: &Path) -> io::Result<UnixListener> {
     let listener = UnixListener::bind(path)?;
     // Let every user connect, so that a rejection can state its reason. A failed `connect` would explain nothing.
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o666))?;
-    if let Ok(Some(group)) = Group::from_name(ADMIN_GROUP) {
-        chown(path, None, Some(group.gid.as_raw()))?;
-    }
+    give_to_admins(path)?;
     Ok(listener)
+}
+
+/// Gives a socket to the group haclient, unless that group does not exist or is not mapped into this user namespace.
+pub(crate) fn give_to_admins(path: &Path) -> io::Result<()> {
+    let Ok(Some(group)) = Group::from_name(ADMIN_GROUP) else { return Ok(()) };
+    match chown(path, None, Some(group.gid.as_raw())) {
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ok(()),
+        result => result,
+    }
 }
 
 /// Accepts connections forever, and spawns a task for each.
