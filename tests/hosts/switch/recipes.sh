@@ -140,27 +140,3 @@ CONF
     within 30 "the connection has survived a power loss" has_lines "$LAB/lines" $(($(wc -l <"$LAB/lines") + 30))
     echo "one TCP connection has survived a move and a power loss"
 }
-
-scene_podman() {
-    hosts "$@" web1 web2
-    local name
-    for name in web1 web2; do
-        # The host is a container itself, without key rings, overlays and cgroup controllers.
-        put $name /etc/containers/containers.conf <<<$'[containers]\nkeyring = false'
-        put $name /etc/containers/storage.conf <<<$'[storage]\ndriver = "vfs"\nrunroot = "/run/containers"\ngraphroot = "/var/lib/containers"'
-        on $name sh -c 'mkdir -p /root/image/www && cp /bin/busybox /root/image/ && hostname >/root/image/www/index.html &&
-            tar -C /root/image -c . | podman import --quiet --change "CMD=[\"/busybox\",\"httpd\",\"-f\",\"-h\",\"/www\"]" - shop' >/dev/null
-        recipe Podman 2 | sed s/no-conmon/disabled/ | put $name /etc/systemd/system/shop.service
-        on $name systemctl daemon-reload
-    done
-    start_hearth "$(recipe Podman 1)" "" web1 web2
-    within 60 "web1 serves" answers_from 10.77.0.50 web1
-    on web1 podman kill shop >/dev/null
-    within 60 "the failure is noticed" on web1 sh -c 'hearth status | grep -i fail'
-    within 60 "the container is restarted" answers_from 10.77.0.50 web1
-    on web1 hearth move --from web1
-    within 30 "web2 serves" answers_from 10.77.0.50 web2
-    [ -z "$(on web1 podman ps --quiet)" ] || fail "the container is still running on web1"
-    switch_off web2
-    within 60 "web1 has taken over" answers_from 10.77.0.50 web1
-}

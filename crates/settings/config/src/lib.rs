@@ -70,7 +70,7 @@ pub use haresources::{
 };
 pub use interface_names::InterfaceNames;
 pub use node_lines::{HaCfChange, differing_directives};
-pub use outline::list_resources;
+pub use outline::{list_resources, lists_node};
 pub use paths::{first_line_of_path, kept_paths};
 pub use reload::{changed_settings, node_list_refusal, reload_refusals};
 pub use secret::{

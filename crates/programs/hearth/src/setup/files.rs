@@ -2,7 +2,7 @@
 
 use super::SetupOptions;
 use super::paths::SharedNetwork;
-use super::services::{ServiceTests, is_web_service};
+use super::services::{ServiceTests, container_command, is_web_service};
 use super::survey::SurveyedNode;
 use crate::check::forecast::Forecast;
 use crate::error::{CliError, Exit};
@@ -75,7 +75,10 @@ pub(super) fn generate_files(
     }
 
     notes.extend(name_resolution_notes(nodes));
-    if tests.check.is_none() && !services.is_empty() {
+    if tests.check.is_none() && services.iter().any(|service| container_command(service).is_some()) {
+        notes
+            .push("a container that hangs will be noticed only if it has a health check, or if you add --check".into());
+    } else if tests.check.is_none() && !services.is_empty() {
         notes.push(
             "no check has passed, so a service that hangs will not be noticed. Start the service on one node first, \
              or add a request with --check, such as http://ADDRESS/health"

@@ -31,6 +31,12 @@ pub(crate) struct SetupOptions {
     /// Service to run with the virtual IP: a systemd unit or a resource.d script; can be repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) service: Vec<String>,
+    /// Directory of a Compose project to run with Docker or Podman, after the services; can be repeated
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(crate) compose: Vec<String>,
+    /// Container to run, which has been created on every node; can be repeated
+    #[arg(long, value_name = "NAME")]
+    pub(crate) container: Vec<String>,
     /// Name of the cluster and of its group
     #[arg(long, default_value = "main")]
     pub(crate) name: String,
@@ -52,6 +58,7 @@ pub(crate) struct SetupOptions {
 /// status, and offers a drill.
 pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
     let ip = files::parse_ip(&options.address)?;
+    let options = &with_containers(options)?;
     check_words(options)?;
 
     let hosts = options.hosts.iter().map(|name| SshHost::new(name)).collect::<Result<Vec<_>, _>>()?;
@@ -91,6 +98,18 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
         return Ok(Exit::Negative);
     }
     offer_drill(&nodes[0], options, tests.check == Some(format!("http://{ip}/")))
+}
+
+/// Returns the options with the Compose projects and containers among the services.
+fn with_containers(options: &SetupOptions) -> Result<SetupOptions, CliError> {
+    if let Some(directory) = options.compose.iter().find(|directory| !directory.starts_with('/')) {
+        let error = CliError::new(Exit::Usage, format!("`{}` is not an absolute path", sanitize(directory)));
+        return Err(error.help("name the directory that holds the Compose file on every node, such as /srv/shop"));
+    }
+    let mut service = options.service.clone();
+    service.extend(options.compose.iter().map(|directory| format!("compose::{directory}")));
+    service.extend(options.container.iter().map(|name| format!("container::{name}")));
+    Ok(SetupOptions { service, ..options.clone() })
 }
 
 /// Refuses a value that would not be one word in the files.

@@ -44,6 +44,13 @@ pub(super) fn is_web_service(service: &str) -> bool {
         .contains(&plain_name(service))
 }
 
+/// Returns the command that calls the shipped script of a container or Compose project, or `None` for another service.
+pub(super) fn container_command(service: &str) -> Option<String> {
+    let (script, arguments) = service.split_once("::").filter(|(name, _)| ["compose", "container"].contains(name))?;
+    let quoted = Vec::from_iter(arguments.split("::").map(|word| shell_quote(word.as_ref()).display().to_string()));
+    Some(format!("/usr/lib/hearth/resource.d/{script} {}", quoted.join(" ")))
+}
+
 /// Returns `systemd:NAME` if every node has a unit that an init script or OCF agent of the same name would hide, and otherwise `service`.
 /// Such an init script only calls systemd, and makes each start and stop four times as slow.
 pub(super) fn prefer_unit(nodes: &[SurveyedNode], service: &str) -> Result<String, CliError> {

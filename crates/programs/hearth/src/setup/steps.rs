@@ -64,6 +64,8 @@ pub(super) fn start_script(node: &SurveyedNode, services: &[String]) -> String {
         "rmdir {CONFIG_DIR}/old-* 2>/dev/null || true\n\
          for file in state log; do [ ! -e /var/lib/hearth/$file ] || mv /var/lib/hearth/$file /var/lib/hearth/$file.old; done\n"
     );
+    let containers = services.iter().filter_map(|service| super::services::container_command(service));
+    script.extend(containers.map(|command| format!("{command} stop </dev/null\n")));
     if !node.has_systemd {
         return script
             + "(umask 027; : >>/var/log/hearthd.log)\nsetsid hearthd --supervise </dev/null >>/var/log/hearthd.log 2>&1 &\n";

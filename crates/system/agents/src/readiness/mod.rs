@@ -85,14 +85,18 @@ impl ReadinessContext<'_> {
         let args = HealthCheck::parse_arguments(token);
         let failed = |error: anyhow::Error| ReadinessError::Failed(format!("{error:#}"));
         match HealthCheck::parse(&args).map_err(|(reason, _)| ReadinessError::Failed(reason))? {
-            HealthCheck::Command { program, args } => {
-                self.test_program(program)?;
-                let (finished, result) =
-                    confine(run_command(self.scripts, program, args, TEST_TIMEOUT)).await.map_err(failed)?;
-                result.map_err(|error| self.excuse(&finished).unwrap_or_else(|| failed(error)))
-            }
+            HealthCheck::Command { program, args } => self.test_command(program, args).await,
             check => confine(attempt_check(self.scripts, &check, TEST_TIMEOUT)).await.map_err(failed),
         }
+    }
+
+    /// Runs a program that must succeed on a ready node.
+    pub(crate) async fn test_command(&self, program: &str, args: &[String]) -> Readiness {
+        let failed = |error: anyhow::Error| ReadinessError::Failed(format!("{error:#}"));
+        self.test_program(program)?;
+        let (finished, result) =
+            confine(run_command(self.scripts, program, args, TEST_TIMEOUT)).await.map_err(failed)?;
+        result.map_err(|error| self.excuse(&finished).unwrap_or_else(|| failed(error)))
     }
 
     /// Returns why a failure proves nothing, if the output blames a file or an address that only the owner has.

@@ -4,10 +4,11 @@
 //! A drop-in turns off the unit's own `Restart=`, which would hide failures. It also keeps systemd from stopping the unit at
 //! shutdown before hearthd has stopped the groups in their own order. Ordering the unit before `hearthd.service` would do that,
 //! but closes a cycle with `After=multi-user.target`. The unit is therefore ordered before [`GUARD_UNIT`], whose stop waits for hearthd.
-//! Nothing is ordered after the guard, so it cannot be part of a cycle.
+//! Nothing is ordered after the guard, so it cannot be part of a cycle. The [`ENGINE_UNITS`] wait for the guard in the same way.
 
 use super::Scripts;
 use super::bus::UnitJob;
+use super::containers::ENGINE_UNITS;
 use super::state::UnitState;
 use super::systemd::SystemdClient;
 use crate::cancel::Cancel;
@@ -67,7 +68,7 @@ fn registry() -> MutexGuard<'static, DropInRegistry> {
 pub(super) fn managed_units(control: &SystemdClient) -> Vec<String> {
     let registry = registry();
     let names = registry.loaded.iter().filter_map(|unit| unit.strip_prefix(&control.unit_dir).ok()?.to_str());
-    names.map(str::to_owned).collect()
+    names.filter(|name| *name != GUARD_UNIT).map(str::to_owned).collect()
 }
 
 /// Installs the drop-ins of a unit and its parts, unless the unit does not exist.
@@ -79,10 +80,15 @@ pub(super) async fn install_for_unit(control: &SystemdClient, unit: &UnitState) 
 
 /// Keeps systemd from unmounting a file system of the cluster at shutdown, while the services that use it are still running.
 pub(crate) async fn install_mount_drop_in(scripts: &Scripts, directory: &Path, cancel: &Cancel) {
+    install_guard(scripts, &[&mount_unit(directory)], cancel).await;
+}
+
+/// Keeps systemd from stopping the engines and the named units at shutdown, until hearthd has stopped its resources.
+pub(super) async fn install_guard(scripts: &Scripts, names: &[&str], cancel: &Cancel) {
     let Some(control) = SystemdClient::new(scripts, Duration::ZERO, cancel) else { return };
     // The guard cannot wait for a daemon that systemd did not start.
     if fs::read_to_string("/proc/self/cgroup").is_ok_and(|groups| groups.contains(DAEMON_UNIT)) {
-        install_or_warn(&control, &[&mount_unit(directory)]).await;
+        install_or_warn(&control, names).await;
     }
 }
 
@@ -99,23 +105,24 @@ pub(super) fn release_boot_hold(control: &SystemdClient, unit: &UnitState) {
 /// next call tries again.
 async fn install_or_warn(control: &SystemdClient, names: &[&str]) {
     if let Err(error) = install_drop_ins(control, names).await {
-        let names = names.join(", ");
+        let names = if names.is_empty() { "a container engine".to_owned() } else { names.join(", ") };
         tracing::warn!("systemd may restart {names} by itself, or stop it too early at shutdown: {error}");
     }
 }
 
 async fn install_drop_ins(control: &SystemdClient, names: &[&str]) -> io::Result<()> {
     static RELOADING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    let is_held = || names.iter().all(|name| registry().loaded.contains(&control.unit_dir.join(name)));
+    let paths = || names.iter().chain([&GUARD_UNIT]).map(|name| control.unit_dir.join(name));
+    let is_held = || paths().all(|path| registry().loaded.contains(&path));
     if is_held() {
         return Ok(());
     }
 
-    write_if_changed(&control.unit_dir.join(GUARD_UNIT), GUARD_UNIT_TEXT)?;
+    write_if_changed(&control.unit_dir.join(GUARD_UNIT), &format!("{GUARD_UNIT_TEXT}[Unit]\nAfter={ENGINE_UNITS}\n"))?;
     for name in names {
         write_if_changed(&control.unit_dir.join(format!("{name}.d")).join(DROP_IN_FILE), &drop_in_text(name))?;
-        registry().pending.insert(control.unit_dir.join(name));
     }
+    registry().pending.extend(paths());
 
     // One reload covers all drop-ins that were written before it.
     let _reloading = RELOADING.lock().await;

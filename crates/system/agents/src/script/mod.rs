@@ -3,6 +3,7 @@
 mod absent;
 mod bus;
 mod conditions;
+mod containers;
 mod drop_ins;
 mod earlier_call;
 mod environment;
@@ -30,6 +31,7 @@ mod upgrade;
 mod validation;
 
 pub use bus::Inhibitor;
+pub use containers::ENGINE_UNITS;
 pub(crate) use drop_ins::install_mount_drop_in;
 pub use drop_ins::{RELEASED_UNITS, mount_unit};
 pub use environment::Scripts;
@@ -183,7 +185,17 @@ async fn dispatch(
     if matches!(request.action, OpAction::Start | OpAction::MigrateFrom) {
         absent::record_start(scripts, &resource.id, !matches!(agent, Agent::NoScript(_)));
     }
-    run_agent(scripts, agent, request, cancel, remark).await
+    if matches!(agent, Agent::Script(_)) && matches!(request.action, OpAction::Probe | OpAction::Start) {
+        // Any script may call an engine.
+        Box::pin(drop_ins::install_guard(scripts, &[], cancel)).await;
+    }
+    let containers = containers::ForeignContainers::find(scripts, &agent, resource);
+    let outcome = run_agent(scripts, agent, request, cancel, remark).await?;
+    Ok(match containers {
+        Some(containers) => Box::pin(containers.follow(scripts, request, outcome, cancel)).await,
+        None if containers::has_found_sick_copy(request, &outcome) => OpOutcome::Ok,
+        None => outcome,
+    })
 }
 
 /// Returns true if the agent has only the name in common with the script at `path`, which started the service.

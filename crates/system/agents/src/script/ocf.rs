@@ -115,7 +115,7 @@ pub(super) fn action_environment(
 }
 
 /// Returns an instance name that agents can use in file names. A resource id may contain slashes.
-fn instance_name(id: &str, kind: &str) -> String {
+pub(super) fn instance_name(id: &str, kind: &str) -> String {
     let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     match id.strip_prefix("ocf:").and_then(|tail| tail.split_once(':')) {
         _ if is_plain => id.to_owned(),

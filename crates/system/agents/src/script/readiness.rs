@@ -3,7 +3,7 @@
 use super::prerequisites::test_service;
 use super::service::SystemdService;
 use super::validation::validate;
-use super::{Agent, CallingConvention, ScriptFile, ScriptSource, find_agent};
+use super::{Agent, CallingConvention, ScriptFile, ScriptSource, containers, find_agent};
 use crate::cancel::Cancel;
 use crate::readiness::{ReadinessContext, TEST_TIMEOUT};
 use hearth_types::{Readiness, ReadinessError, ResourceSpec};
@@ -60,6 +60,9 @@ async fn test_script(
         return Err(ReadinessError::Failed(format!("{} is empty", script.path.display())));
     }
 
+    if let Some(command) = containers::readiness_command(spec, script, &text) {
+        return context.test_command(&command[0], &command[1..]).await.map(|()| "its images are present");
+    }
     match script.convention {
         CallingConvention::Ocf if context.may_call_agents && text.contains("validate-all") => {
             return validate(context, spec, script, &text).await.map(|()| "its agent's validate-all has passed");

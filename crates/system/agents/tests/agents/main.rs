@@ -10,6 +10,7 @@ mod broken_scripts;
 mod busy;
 mod calls;
 mod checks;
+mod containers;
 mod disks;
 mod fence;
 mod filesystem;

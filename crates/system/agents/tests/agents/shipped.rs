@@ -74,6 +74,9 @@ fn scripts_are_executable_and_function_libraries_are_not() {
         "assigned-functions",
         "assigned-hcloud",
         "assigned-openstack",
+        // containers.rs tests these two.
+        "compose",
+        "container",
         "portblock",
         "sample",
         "shellfuncs",

@@ -8,7 +8,8 @@
 
 use super::survey::{HostFiles, service_names};
 use super::units::setting_values;
-use hearth_agents::script::RELEASED_UNITS;
+use hearth_agents::script::{ENGINE_UNITS, RELEASED_UNITS};
+use hearth_types::NodeName;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
@@ -19,12 +20,14 @@ const RELEASE_UNIT: &str = "hearth-release.service";
 /// boot.
 const ALL_RELEASED: &str = "all";
 
-/// Writes drop-ins below `output_dir` for the enabled units that the files in `config_dir` name, if hearthd itself is
-/// enabled. Returns the names of those units. Resolves no names and validates nothing, because neither the network nor
-/// the log is available yet. The units that hold back file systems go to `early_dir`.
+/// Writes drop-ins below `output_dir` for the enabled units of the resources in `config_dir`, if hearthd itself is
+/// enabled. Returns the names of those units. The units that hold back file systems go to `early_dir`.
+///
+/// Resolves no names and validates nothing, because the network is not available yet. A file with an error still holds back
+/// its resources, because another node may be running them.
 ///
 /// # Errors
-/// Fails if the files cannot be read or the drop-ins cannot be written.
+/// Fails if the drop-ins cannot be written.
 pub fn hold_back_units(config_dir: &Path, output_dir: &Path, early_dir: &Path) -> io::Result<Vec<String>> {
     hold_back_units_on(&HostFiles::local(), config_dir, output_dir, early_dir)
 }
@@ -39,13 +42,20 @@ fn hold_back_units_on(
     let is_released = host.root.join("run").join(RELEASED_UNITS).join(ALL_RELEASED).exists();
     let mut held = BTreeMap::new();
     if host.boot_disable_command("hearthd").is_some() {
-        let read = |file| super::read_text(&config_dir.join(file)).map(Option::unwrap_or_default);
-        let (haresources, crm) = (read("haresources")?, read("resources.crm")?);
-        host.hold_back_mounts(&hearth_config::list_resources(&haresources, &crm), early_dir)?;
-        for text in [haresources, crm].iter().filter(|_| !is_released) {
-            for unit in text.lines().flat_map(agent_candidates).flat_map(|agent| host.enabled_units(agent)) {
-                held.extend(host.hold_back_conditions(&unit));
-            }
+        // hearthd reports a file that cannot be read.
+        let read = |file| super::read_text(&config_dir.join(file)).ok().flatten().unwrap_or_default();
+        let ha_cf = read("ha.cf");
+        let mut resources = hearth_config::list_resources(&ha_cf, &read("haresources"), &read("resources.crm"));
+        host.hold_back_mounts(&resources, early_dir)?;
+
+        // A witness runs no resources, so its services are its own.
+        let names = read("nodeinfo") + "\n" + &host.read_or_empty("proc/sys/kernel/hostname");
+        if names.split_whitespace().next().is_some_and(|node| hearth_config::lists_node(&ha_cf, "witness", node)) {
+            resources.clear();
+        }
+        write_engine_order(config_dir, output_dir, &resources)?;
+        for unit in resources.iter().filter(|_| !is_released).flat_map(|words| host.enabled_units(words)) {
+            held.extend(host.hold_back_conditions(&unit));
         }
     }
 
@@ -57,6 +67,18 @@ fn hold_back_units_on(
         fs::write(directory.join(DROP_IN_NAME), format!("{comment}\n[Unit]\nBefore={RELEASE_UNIT}\n{conditions}"))?;
     }
     Ok(held.into_keys().collect())
+}
+
+/// Makes hearthd start after the engines if a resource uses one, because a probe fails while its engine is starting. Other
+/// clusters must not wait for an engine, which may hang.
+fn write_engine_order(config_dir: &Path, output_dir: &Path, resources: &[Vec<String>]) -> io::Result<()> {
+    let scripts = super::environment::script_locations(config_dir, NodeName::new("check"));
+    if !resources.iter().any(|words| scripts.uses_engine(&words[0])) {
+        return Ok(());
+    }
+    let directory = output_dir.join("hearthd.service.d");
+    fs::create_dir_all(&directory)?;
+    fs::write(directory.join(DROP_IN_NAME), format!("[Unit]\nAfter={ENGINE_UNITS}\n"))
 }
 
 /// Writes the unit that releases `units`, and makes each start of hearthd pull it in.
@@ -83,17 +105,9 @@ fn release_conditions(unit: &str) -> String {
     format!("ConditionPathExists=/run/hearth/lease\nConditionPathExists=/run/{RELEASED_UNITS}/{unit}\n")
 }
 
-/// Returns the words of a line that may be agent names. Skips the first word of an unindented line, which is a node
-/// name or a crm keyword.
-fn agent_candidates(line: &str) -> impl Iterator<Item = &str> {
-    let words = line.split('#').next().unwrap_or_default().split_whitespace();
-    let skipped = usize::from(!line.starts_with(char::is_whitespace));
-    words.skip(skipped).filter_map(|word| word.split("::").next())
-}
-
 impl HostFiles {
-    /// Returns the units of an agent that start at boot.
-    fn enabled_units(&self, agent: &str) -> Vec<String> {
+    /// Returns the units of a resource that start at boot. `words` are its agent and its arguments.
+    fn enabled_units(&self, words: &[String]) -> Vec<String> {
         // An instance may be started by the unit of the same name, whose links another generator is creating right now.
         let base_name = |name: &str| name.split_once('@').map(|(base_name, _)| base_name.to_owned());
         let is_started = |name: &&str| {
@@ -103,7 +117,7 @@ impl HostFiles {
         };
         let is_valid_name =
             |name: &&str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":-_.\\@".contains(&byte));
-        service_names(agent)
+        service_names(&words[0], &words[1..])
             .into_iter()
             .filter(is_valid_name)
             .filter(is_started)
@@ -157,8 +171,11 @@ mod tests {
     fn enabled_cluster_services_are_held_back_at_boot() {
         let text =
             "nginx 10.0.0.50 ocf:heartbeat:pgsql::pgdata=/srv \\\n  systemd:app@1 systemd:vpn@home redis # ssh\n";
-        let files =
-            [("ha.d/haresources", text), ("lib/systemd/system/postgresql@.service", "PartOf=postgresql.service")];
+        let files = [
+            ("ha.d/ha.cf", "node nginx b"),
+            ("ha.d/haresources", text),
+            ("lib/systemd/system/postgresql@.service", "PartOf=postgresql.service"),
+        ];
         let enabled =
             ["hearthd.service", "postgresql.service", "nginx.service", "ssh.service", "app@1.service", "vpn.service"];
 
@@ -178,6 +195,64 @@ mod tests {
             );
         }
         assert!(release.contains("DefaultDependencies=no") && !release.contains("Before="), "{release}");
+    }
+
+    /// Returns the units that are held back on the node `mail`, which has these files in its configuration directory.
+    fn held_services(files: &[(&str, &str)]) -> String {
+        let files = Vec::from_iter(files.iter().map(|(name, text)| (format!("ha.d/{name}"), *text)));
+        let mut files = Vec::from_iter(files.iter().map(|(name, text)| (name.as_str(), *text)));
+        files.push(("proc/sys/kernel/hostname", "mail\n"));
+        let names = "hearthd cron docker libvirtd lxc mail nginx notify podman postgresql ssh";
+        let enabled = Vec::from_iter(names.split(' ').map(|name| format!("{name}.service")));
+        run_generator(&files, &Vec::from_iter(enabled.iter().map(String::as_str))).1.join(" ").replace(".service", "")
+    }
+
+    /// Harm: a node boots without its ssh server or its container engine, because the configuration has such a word.
+    #[test]
+    fn a_service_that_the_cluster_does_not_run_is_not_held_back() {
+        let crm = "node mail\nprimitive cron ocf:heartbeat:docker params image=nginx run_cmd=\"run postgresql now\"\n\
+            primitive notify podman params image=shop\nprimitive guest lxc\nprimitive switch stonith:ssh\n\
+            group libvirtd cron notify\nlocation home libvirtd 100: mail\n";
+        assert_eq!(held_services(&[("resources.crm", crm)]), "");
+        let text = "  Mail 10.0.0.5 notify::/bin/true docker::image=shop check::nginx\n  mail ocf:site:podman\n";
+        assert_eq!(held_services(&[("ha.cf", "node mail,b"), ("haresources", text)]), "");
+        assert_eq!(held_services(&[("ha.cf", "node a b\nwitness mail"), ("haresources", "a nginx")]), "");
+    }
+
+    /// Harm: a mistake in a file, or a name that does not resolve yet, lets a database start beside that of the owner.
+    #[test]
+    fn a_service_is_held_back_in_every_spelling_and_despite_errors() {
+        let ha_cf = ("ha.cf", "node a mail\nwitness c\nping router.invalid\nno such line");
+        for text in ["a 10.0.0.5 \\\npostgresql", "a 10.0.0.500\n  postgresql", "typo pgsql::port=1"] {
+            assert_eq!(held_services(&[ha_cf, ("haresources", text)]), "postgresql", "{text}");
+        }
+        for text in [
+            "primitive db systemd:postgresql op monitor intervall=soon\ngroup all db missing",
+            "rsc_template base lsb:postgresql\nprimitive db @base\nno such line",
+            "primitive db service:postgresql params note=\"open",
+            r#"<resources><primitive id="db" class="ocf" provider="heartbeat" type="pgsql"/></resources>"#,
+        ] {
+            let unreadable = ("haresources/file", "");
+            assert_eq!(held_services(&[ha_cf, unreadable, ("resources.crm", text)]), "postgresql", "{text}");
+        }
+        assert_eq!(held_services(&[("haresources", "a docker systemd:podman")]), "docker podman");
+    }
+
+    /// Harm: a probe fails because the engine is still starting; or a hung engine keeps an unrelated cluster from starting.
+    #[test]
+    fn the_daemon_waits_for_the_engines_only_if_a_resource_uses_one() {
+        let (root, host) = fake_host(&[], &[(&format!("{WANTS_DIR}/hearthd.service"), "/dev/null")]);
+        let (config, output) = (root.path(), root.path().join("out"));
+        fs::create_dir(config.join("resource.d")).unwrap();
+        fs::write(config.join("haresources"), "a till").unwrap();
+        for (command, is_ordered) in [("tilld $1", false), ("virsh $1 till", true)] {
+            fs::write(config.join("resource.d/till"), command).unwrap();
+            let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+            fs::set_permissions(config.join("resource.d/till"), executable).unwrap();
+            hold_back_units_on(&host, config, &output, config).unwrap();
+            let text = fs::read_to_string(output.join("hearthd.service.d").join(DROP_IN_NAME)).unwrap_or_default();
+            assert_eq!(text.contains(" libvirtd.service"), is_ordered, "{command}");
+        }
     }
 
     /// Harm: the parts of a target start on every node; or an unrelated instance, such as the operators' VPN, starts on none.

@@ -137,7 +137,7 @@ LABEL="shop" /srv//shop/ ext4 defaults 0 2
             [("dev/disk/by-label/shop", "../../sdb1"), ("dev/disk/by-uuid/root", "../../sda1"), ("wiki", "srv/wiki")];
         let (_root, host) = fake_host(&files, &links);
         let early = tempfile::tempdir().unwrap();
-        host.hold_back_mounts(&hearth_config::list_resources(haresources, crm), early.path()).unwrap();
+        host.hold_back_mounts(&hearth_config::list_resources("", haresources, crm), early.path()).unwrap();
         let names = std::fs::read_dir(&early).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
         let mut names = Vec::from_iter(names.filter(|name| name.ends_with(".mount")));
         assert!(names.iter().all(|name| early.path().join(name).with_extension("automount").exists()));

@@ -72,8 +72,9 @@ impl HostFiles {
             .filter(|resource| resource.kind == ResourceKind::Script && seen_agents.insert(resource.agent.clone()));
         let mut warnings: Vec<Diagnostic> = scripts
             .filter_map(|resource| {
-                let disable_command =
-                    service_names(&resource.agent).into_iter().find_map(|name| self.boot_disable_command(name))?;
+                let disable_command = service_names(&resource.agent, &resource.args)
+                    .into_iter()
+                    .find_map(|name| self.boot_disable_command(name))?;
                 let title = match self.root.join(GENERATOR_PATH).exists() {
                     true => {
                         format!(
@@ -199,12 +200,19 @@ impl HostFiles {
     }
 }
 
-/// Returns the names under which the init system may know the service that an agent runs.
-pub(super) fn service_names(agent: &str) -> Vec<&str> {
+/// The agents that do not replace the service of the same name. They are its clients, or run a further instance beside it.
+const CLIENT_AGENTS: [&str; 10] =
+    ["compose", "container", "docker", "docker-compose", "iscsi", "lxc", "lxd", "podman", "rsyslog", "syslog-ng"];
+
+/// Returns the names under which the init system may know the service that an agent runs with these arguments.
+pub(super) fn service_names<'a>(agent: &'a str, arguments: &[String]) -> Vec<&'a str> {
+    // The parameters of an init script can only be those that Hearth adds to a clone.
+    let has_arguments = arguments.iter().any(|argument| !argument.starts_with("CRM_meta_"));
     let name = match ScriptName::parse(agent) {
         ScriptName::Unit(name) => return vec![name],
-        ScriptName::Ocf { kind, .. } => kind,
-        ScriptName::Plain(name) => name,
+        ScriptName::Ocf { kind, .. } if CLIENT_AGENTS.contains(&kind) => return Vec::new(),
+        ScriptName::Plain(name) if has_arguments && CLIENT_AGENTS.contains(&name) => return Vec::new(),
+        ScriptName::Ocf { kind: name, .. } | ScriptName::Plain(name) => name,
     };
     // The names in Debian and in other distributions.
     let aliases: &[&str] = match name {

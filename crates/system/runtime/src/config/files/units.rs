@@ -319,7 +319,7 @@ mod tests {
         );
 
         let first = |agent| {
-            service_names(agent).into_iter().find_map(|name| host.boot_disable_command(name)).unwrap_or_default()
+            service_names(agent, &[]).into_iter().find_map(|name| host.boot_disable_command(name)).unwrap_or_default()
         };
         assert_eq!(first("systemd:nginx.service"), "systemctl disable nginx.service");
         assert_eq!(first("ocf:heartbeat:nginx"), "systemctl disable nginx.service");
