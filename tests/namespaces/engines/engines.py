@@ -180,10 +180,12 @@ def find_roles(pair: Pair) -> tuple[str, str]:
 
 
 def expect_recovery(pair: Pair, pattern: str) -> None:
-    """Kills the container with this pattern in its name, and waits until it is back."""
+    """Kills the container with this pattern in its name, and then restarts the engine. The service must return each time."""
     owner, _ = find_roles(pair)
     pair.type(owner, f"{pair.engine} kill $({pair.engine} ps -q --filter name={pattern})")
     expect(f"{pattern} runs again", lambda: any(pattern in pair.running(name) for name in BOTH))
+    pair.forget_responses()
+    pair.type(find_roles(pair)[0], "systemctl restart docker")
     pair.forget_responses()
 
 
@@ -237,7 +239,7 @@ def scene_unit(pair: Pair) -> None:
     survive_faults(pair)
     expect_recovery(pair, "worker")
 
-    owner, backup = find_roles(pair)
+    _, backup = find_roles(pair)
     pair.type(backup, "cd /opt/till; docker-compose up -d")
     expect("a copy that was started by hand is stopped", lambda: not pair.running(backup))
     for name in BOTH:
