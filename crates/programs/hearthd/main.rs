@@ -7,7 +7,7 @@ mod options;
 
 use clap::Parser;
 use hearth_runtime::{
-    DaemonError, Directories, exit, load_config, print_error, raise_startup_priority, run, supervise, wait_for_names,
+    DaemonError, Directories, exit, load_config, load_start_config, print_error, raise_startup_priority, run, supervise,
 };
 use options::Options;
 use std::process::{Command, ExitCode};
@@ -68,17 +68,9 @@ fn run_daemon(options: Options) -> ExitCode {
     }
 
     let node = options.node.as_deref();
-    let loaded = if options.check { load_config(&dirs, node).map(Some) } else { wait_for_names(&dirs, node) };
+    let loaded = if options.check { load_config(&dirs, node) } else { load_start_config(&dirs, node) };
     let loaded = match loaded {
-        Ok(None) => {
-            return exit::report_exit(
-                started_at,
-                options.supervised,
-                Ok("a signal ended the wait for host names".into()),
-            )
-            .into();
-        }
-        Ok(Some(loaded)) => {
+        Ok(loaded) => {
             print_error(&loaded.notes);
             loaded
         }

@@ -203,29 +203,3 @@ fn node_address_is_the_source_after_the_interface_is_reconfigured() {
     });
     testbed.wait_until_served_by(owner, now());
 }
-
-/// Harm: the name server starts after hearthd, which has already exited permanently by then.
-#[test]
-#[ignore = "needs root: ./run test"]
-fn daemon_waits_for_host_names_that_resolve_late() {
-    let mut files = ConfigFiles { haresources: ADDRESS_LINE.into(), nets: Vec::new(), ..ConfigFiles::default() };
-    files
-        .ha_cf
-        .push_str("ucast eth1 a.test\nucast eth1 b.test\nping router.test\nping_group far far.test\ntiebreaker ping\n");
-    let testbed = Testbed::new_pair(files, ECHO_PORT);
-
-    let lab = &testbed.cluster.lab;
-    let [a, b] = ["a", "b"].map(|node| lab.address(node, Net::Heartbeat).unwrap());
-    for node in ["a", "b"] {
-        run_shell(&testbed, node, "cd /run && : >hosts && echo 'hosts: files' >nss && mount --bind hosts /etc/hosts");
-        run_shell(&testbed, node, "mount --bind /run/nss /etc/nsswitch.conf");
-        testbed.cluster.start(node).unwrap();
-        wait_for(&testbed, "the daemon waits", || {
-            testbed.cluster.log_tail(node, 20).contains("when every name in ha.cf resolves")
-        });
-    }
-
-    let hosts = format!("{a} a.test\n{b} b.test\n{} router.test far.test", lab.ping_target_address());
-    ["a", "b"].iter().for_each(|node| drop(run_shell(&testbed, node, &format!("echo '{hosts}' >/run/hosts"))));
-    testbed.wait_for_status("a", "the cluster is healthy", |status| status.health == "ok");
-}

@@ -50,6 +50,7 @@ mod idle;
 mod idle_faults;
 mod interfaces;
 mod ipv6;
+mod late_network;
 mod matrix;
 mod migration;
 mod node_checks;

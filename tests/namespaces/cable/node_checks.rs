@@ -13,7 +13,7 @@ const HEALTH_CHECK: &str = "test::!::-e::/mnt/ha.d/sick";
 const HOOK_SCRIPT: &str = "#!/bin/sh\necho \"$*\" >>/mnt/ha.d/calls\n[ ! -e /mnt/ha.d/broken ] || { rm /mnt/ha.d/broken; echo 'no such table' >&2; exit 3; }\n";
 
 pub fn new_pair(line: &str, ha_cf: &str) -> Testbed {
-    let shipped = ["IProute", "IPrule", "shellfuncs"].map(|name| {
+    let shipped = ["IProute", "IPrule", "IPsrcaddr", "shellfuncs"].map(|name| {
         let path = format!("{}/resources/heartbeat/{name}", env!("CARGO_MANIFEST_DIR"));
         (name.to_owned(), std::fs::read_to_string(path).unwrap())
     });
@@ -430,6 +430,23 @@ fn a_virtual_mac_routes_and_rules_move_with_the_address() {
 
     testbed.cluster.lab.host("a").unwrap().thaw();
     testbed.wait_for_status("b", "a has removed its interface, routes and rules", |_| line_count("a") == 0);
+}
+
+/// Harm: a network manager removes the routes with the address, and remote clients wait for a monitor and a restart of the service.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn routes_and_rules_return_with_their_address() {
+    let line = "10.77.0.50/24/eth0 IPsrcaddr::10.77.0.50 IProute::192.0.2.0/24::via::10.77.0.9::table::7 \
+                IPrule::from::10.77.0.50::table::7 server::one";
+    let testbed = new_pair(line, "monitor 1000s\n").start_all();
+    let list = || run_shell(&testbed, "a", "ip -4 route show table all | grep 'proto 10[56]'; ip rule");
+    let before = list();
+
+    run_shell(&testbed, "a", "ip address del 10.77.0.50/24 dev eth0 && ip route flush table 7 && ip rule del table 7");
+    let status = testbed.wait_for_status("a", "everything is back", |_| list() == before);
+    let (_, timeline) = testbed.cluster.run_command("a", &["timeline", "--json"]).unwrap();
+    let (_, since_removal) = timeline.split_once("address-disturbed").unwrap();
+    assert!(status.health == "ok" && !since_removal.contains("stopping"), "{timeline}");
 }
 
 /// Harm: the status quotes a fault that has been repaired; or a counter in the output causes a write and an alert at every run.

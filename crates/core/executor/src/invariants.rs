@@ -54,8 +54,8 @@ impl Executor {
         invariant!(local.spec.id == *id, "{id} has the definition of {}", local.spec.id);
         invariant!(self.is_indexed(id, local), "the index is outdated for {id}");
         invariant!(
-            local.state != ResourcePhase::Missing || local.is_address(),
-            "{id} is not an address, but is to be put back"
+            local.state != ResourcePhase::Missing || local.is_address() || local.is_route(),
+            "{id} is neither an address nor a route, but is to be put back"
         );
 
         let Some(operation) = &local.op else { return Ok(()) };

@@ -49,6 +49,7 @@ mod reconcile;
 mod replacement;
 mod reporting;
 mod roles;
+mod routes;
 mod started;
 mod stops;
 #[cfg(test)]

@@ -20,7 +20,7 @@ pub(crate) enum ResourcePhase {
     Stopped,
     /// The resource is running.
     Running,
-    /// The resource is a virtual IP of this node that is missing or was altered. It is restored without a stop.
+    /// The resource is a virtual IP or route of this node that is missing or was altered. It is restored without a stop.
     Missing,
     /// The resource may be partly running and cannot be relied on, so it must be stopped first.
     Dirty(DirtyReason),
@@ -104,9 +104,11 @@ pub(crate) struct LocalResource {
     pub stop_retry_at: Timestamp,
     /// When this incarnation last issued a start.
     pub started_at: Option<Timestamp>,
-    /// The time at which the last repair of the address was issued.
+    /// The time at which the last repair of the address or route was issued.
     pub repaired_at: Option<Timestamp>,
     pub repair_count: u32,
+    /// For a route, the time until which another program may still be changing the network.
+    pub settles_at: Timestamp,
     pub monitor_at: Option<Timestamp>,
     /// The operation that delegated the monitoring of this resource to the driver, if any.
     pub delegated_monitor: Option<OpId>,
@@ -188,6 +190,7 @@ impl LocalResource {
             started_at: None,
             repaired_at: None,
             repair_count: 0,
+            settles_at: Timestamp::ZERO,
             monitor_at: None,
             delegated_monitor: None,
             announce_at: None,
@@ -268,7 +271,7 @@ impl LocalResource {
         self.ownership.release();
         self.is_error_reported = false;
         self.stop_retry_at = Timestamp::ZERO;
-        self.repair_count = 0;
+        (self.repair_count, self.settles_at) = (0, Timestamp::ZERO);
         self.reload_failed = false;
         self.has_outlived_predecessor = false;
         self.ends_with_instance = false;

@@ -64,6 +64,11 @@ impl Executor {
                 }
             }
             OpAction::Start => {
+                if result.outcome == OpOutcome::Ok
+                    && self.resources.get(&id).is_some_and(|it| it.is_address() && it.has_run)
+                {
+                    self.recheck_routes(now);
+                }
                 self.on_start_finished(now, &id, &op, &result, out);
                 self.fail_instance_of_role(&id, op.action, &result.outcome);
             }
@@ -86,6 +91,7 @@ impl Executor {
             resource.delegated_monitor = op.delegates_monitor.then_some(op.id);
             resource.monitor_at =
                 if op.delegates_monitor { Some(now + DELEGATED_MONITOR_PERIOD) } else { resource.monitor_at };
+            resource.hasten_route_monitor(now);
         }
     }
 
@@ -263,10 +269,11 @@ impl Executor {
                     }
                 }
 
+                let noun = if resource.is_address() { "address" } else { "routing" };
                 let (kind, text) = match is_repair {
                     true => (
                         ResourceEventKind::AddressRepaired,
-                        format!("address restored in {elapsed_ms} ms (repairs so far: {})", resource.repair_count),
+                        format!("{noun} restored in {elapsed_ms} ms (repairs so far: {})", resource.repair_count),
                     ),
                     false => (ResourceEventKind::Started, format!("started in {elapsed_ms} ms")),
                 };
@@ -309,7 +316,10 @@ impl Executor {
             // The effect of the start is unknown, so a stop must follow.
             resource.state = ResourcePhase::Dirty(DirtyReason::Cancelled);
             emit_event(out, ResourceEventKind::StartCancelled, Some(id), "its start was cancelled; stopping it");
-        } else if is_repair {
+        } else if is_repair && resource.is_route() && now < resource.settles_at {
+            // The address or the gateway may not be back yet.
+            resource.retry_at = now + REPAIR_PERIOD;
+        } else if is_repair && resource.is_address() {
             resource.retry_at = now + REPAIR_PERIOD;
             if !resource.is_error_reported {
                 resource.is_error_reported = true;
@@ -413,6 +423,11 @@ impl Executor {
         if resource.state != ResourcePhase::Running || op.cancelled {
             return;
         }
+        let is_removed_route = not_running && resource.is_route();
+        if is_removed_route && resource.schedule_route_repair(now, out) {
+            return;
+        }
+        let message = if is_removed_route { "another program keeps removing it".to_string() } else { message };
         if core::mem::replace(&mut resource.is_failure_ignored, on_fail == OnFail::Ignore) && on_fail == OnFail::Ignore
         {
             return;

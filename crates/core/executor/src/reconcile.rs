@@ -235,7 +235,7 @@ impl Executor {
             resource.withholds_start_report = skips_dependent;
             if is_repair {
                 resource.repaired_at = Some(now);
-                resource.repair_count += 1;
+                resource.repair_count += u32::from(resource.is_address());
             } else {
                 resource.started_at = Some(now);
             }

@@ -20,7 +20,7 @@ pub(crate) fn check_ping_targets(
     report: &mut Report,
 ) {
     let peers = file.cluster.heartbeat_paths.iter().filter_map(|path| match path {
-        HeartbeatPath::Ucast { peer, .. } => Some(*peer),
+        HeartbeatPath::Ucast { peer, .. } if !path.is_unresolved() => Some(*peer),
         _ => None,
     });
     let peers: BTreeSet<IpAddr> = peers.collect();

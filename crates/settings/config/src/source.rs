@@ -55,7 +55,8 @@ pub trait Environment {
     fn interface(&self, name: &str) -> Option<InterfaceFacts>;
     /// Returns the names of all interfaces, for suggestions.
     fn interfaces(&self) -> Vec<String>;
-    /// Resolves a host name or an address literal.
+    /// Resolves a host name or an address literal. An unspecified address stands for one that is not known yet: such a ping node counts
+    /// as unreachable, and such a `ucast` line only receives.
     fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, String>;
     /// Returns the class and path of a script, searching resource.d and then init.d. Returns `None` if it is missing or
     /// not executable.

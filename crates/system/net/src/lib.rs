@@ -45,6 +45,6 @@ pub use relay::Relay;
 pub use rules::saved::{FULLNAT_PREFIX, remove_saved_tables};
 pub use rules::{GateError, PortGuard, TrafficBlock, encode_identifier, octets};
 pub use scoped::ScopedIp;
-pub use source::SourceSelector;
+pub use source::{SourceSelector, lacks_source};
 pub use sysctl::hides_other_addresses;
 pub use watch::{AddressLoss, NetEvent, NetworkWatcher};

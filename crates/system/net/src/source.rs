@@ -6,7 +6,7 @@
 //! suspect, and a long-lived address of the same network replaces it.
 
 use crate::ScopedIp;
-use crate::link::{Address, NetworkSnapshot, network_contains};
+use crate::link::{Address, NetworkSnapshot, is_link_local, network_contains};
 use crate::marker::{HEARTH_PROTOCOL, looks_like_virtual_ip};
 use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrStorage, sendmsg};
 use socket2::{Domain, SockAddr, Socket, Type};
@@ -106,6 +106,25 @@ impl SourceSelector {
     }
 }
 
+/// Returns true if the node has no address of its own from which to send to `destination` over the interface `index`.
+///
+/// An interface without an address borrows one from another. That counts only on a node with a default route, because the bridge of a
+/// container engine has its address before DHCP has responded.
+///
+/// # Errors
+/// Fails if the addresses or routes cannot be listed.
+pub fn lacks_source(index: u32, destination: IpAddr) -> io::Result<bool> {
+    let fits = |local: &Address| {
+        let is_in_scope = !is_link_local(local.ip) || is_link_local(destination) || destination.is_multicast();
+        local.index == index
+            && local.ip.is_ipv4() == destination.is_ipv4()
+            && is_in_scope
+            && local.protocol != Some(HEARTH_PROTOCOL)
+    };
+    let family = if destination.is_ipv4() { libc::AF_INET } else { libc::AF_INET6 };
+    Ok(!Address::read_all()?.iter().any(fits) && crate::tables::default_routes(family)?.is_empty())
+}
+
 /// Returns `preferred`, or the best replacement if it is a virtual IP, with the value for [`SourceSelection::is_final`].
 /// Returns `None` if the node does not have `preferred` any more.
 fn find_local_source(
@@ -131,7 +150,6 @@ fn find_local_source(
     };
 
     let index = interface.and_then(|name| snapshot.link(name)).map_or(virtual_ip.index, |link| link.index);
-    let is_link_local = |ip: IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
     let is_usable = |local: &&Address| {
         let is_in_scope = !is_link_local(local.ip) || local.index == index;
         local.ip.is_ipv4() == preferred.is_ipv4() && !local.ip.is_loopback() && is_in_scope && is_ready(local)

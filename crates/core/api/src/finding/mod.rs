@@ -153,6 +153,8 @@ pub enum FindingKind {
     DirectoryFull { node: String, path: String, is_state_disk: bool, has_reserve: bool },
     /// The configuration files on the disk of a node have errors.
     UnusableFiles { node: String, effect: UnusableFiles },
+    /// Host names in this node's ha.cf do not resolve.
+    UnresolvedNames { names: Vec<String>, has_addresses: bool },
     /// A `hearth migrate` was interrupted.
     MigrationUnfinished,
     /// A statement for the summary in the words of the component that makes it, such as the notice about maintenance.
@@ -277,6 +279,7 @@ impl Finding {
             Kind::SplitHealed { .. } | Kind::DisabledAtBoot { .. } | Kind::SettingsDiffer { .. } => Section::Note,
             Kind::ResourcesDiffer { .. } | Kind::ResourcesNotRunning { .. } | Kind::Note(_) => Section::Note,
             Kind::UnusableFiles { effect: UnusableFiles::Fallback, .. } => Section::Note,
+            Kind::UnresolvedNames { has_addresses: true, .. } => Section::Note,
             _ => Section::Detail,
         }
     }

@@ -237,6 +237,11 @@ fn describe_local_fault(kind: &FindingKind) -> Option<String> {
             let effect = if is_fatal { "would not start again" } else { "uses the last working ones, also after a reboot" };
             format!("The configuration files on {node} have errors, so hearthd {effect}. Run `hearth check` there.")
         }
+        UnresolvedNames { names, has_addresses } => format!(
+            "This node cannot resolve {}, and is {}. Hearth keeps trying; check the name server, or write addresses in ha.cf.",
+            join_names(names),
+            if *has_addresses { "using the last known addresses" } else { "sending no heartbeats or pings there" }
+        ),
         MigrationUnfinished => {
             "A migration is unfinished, so the service may not return after a reboot. Repeat the last `hearth migrate` command.".into()
         }

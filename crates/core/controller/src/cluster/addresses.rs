@@ -29,7 +29,7 @@ impl Cluster {
     /// and the driver filters out the local addresses.
     fn configured_addresses(&self) -> impl Iterator<Item = IpAddr> {
         self.config.cluster.heartbeat_paths.iter().filter_map(|path| match path {
-            HeartbeatPath::Ucast { peer, .. } => Some(*peer),
+            HeartbeatPath::Ucast { peer, .. } if !path.is_unresolved() => Some(*peer),
             _ => None,
         })
     }

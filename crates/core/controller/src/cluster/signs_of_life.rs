@@ -12,6 +12,9 @@ use hearth_wire::PacketErrorKind;
 use std::net::IpAddr;
 use std::time::Duration;
 
+/// How long a node that has started waits for its first heartbeat path before it reports its peers as missing.
+const FIRST_PATH_WAIT: Duration = Duration::from_secs(60);
+
 /// Evidence that a peer is alive although none of its heartbeats is accepted.
 pub(crate) struct IndirectSignOfLife {
     /// A description for the operator, with a remedy.
@@ -179,6 +182,10 @@ impl Cluster {
     /// Handles [`crate::Input::Listening`], which reports whether any heartbeat path is open.
     pub(crate) fn handle_listening_change(&mut self, fx: &mut Effects, now: Timestamp, is_listening: bool) {
         self.change_connectivity(now, |connectivity| connectivity.set_listening(is_listening));
+        if self.any_peer_heard_at().is_none() {
+            // The peers may be waiting for the same DHCP server or name server, and do not get their responses at the same time.
+            self.members.restart_boot_wait(if is_listening { now } else { now + FIRST_PATH_WAIT });
+        }
 
         match self.no_open_path_reason() {
             Some(reason) => fx.events.record_cause(

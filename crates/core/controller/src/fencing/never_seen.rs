@@ -58,7 +58,7 @@ impl Fencing {
         unseen.retain(|name| !showing_life.contains_key(name));
 
         let (now, initdead) = (cluster.last_wake_at(), cluster.config().cluster.timing.initdead);
-        let within_initdead = now < cluster.members().started_at() + initdead;
+        let within_initdead = now < cluster.members().initdead_ends_at();
         for name in &unseen {
             let text = format!(
                 "Nothing is started yet: {name} has not joined, and may still be running services from before. It will \

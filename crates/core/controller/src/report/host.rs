@@ -22,6 +22,8 @@ pub struct HostFacts {
     pub is_migration_unfinished: bool,
     /// True if systemd would not start hearthd at the next boot.
     pub is_disabled_at_boot: bool,
+    /// The host names in ha.cf that do not resolve, each with true if its last known addresses are in use.
+    pub unresolved_names: Vec<(String, bool)>,
     /// The virtual servers of this node that lack real servers.
     pub virtual_servers: Vec<hearth_api::VirtualServerFault>,
 }
@@ -78,6 +80,11 @@ impl ReportContext<'_> {
                     _ => {}
                 }
             }
+        }
+        for (severity, has_addresses) in [(Degraded, false), (Info, true)] {
+            let names =
+                Vec::from_iter(host.unresolved_names.iter().filter(|it| it.1 == has_addresses).map(|it| it.0.clone()));
+            list.add(severity, (!names.is_empty()).then_some(FindingKind::UnresolvedNames { names, has_addresses }));
         }
         list.add(Degraded, host.is_migration_unfinished.then_some(FindingKind::MigrationUnfinished));
     }

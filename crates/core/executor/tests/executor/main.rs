@@ -18,5 +18,6 @@ mod orders;
 mod random;
 mod remote;
 mod replacement;
+mod routes;
 mod safety;
 mod waits;

@@ -13,9 +13,19 @@ impl Membership {
         }
     }
 
+    /// Measures `initdead` from `at`, which may be in the future, instead of the start of the daemon.
+    pub fn restart_boot_wait(&mut self, at: Timestamp) {
+        (self.boot_wait_from, self.network_up_since) = (at, None);
+    }
+
+    /// Returns the time at which `initdead` ends, unless something shortens it.
+    pub fn initdead_ends_at(&self) -> Timestamp {
+        self.boot_wait_from + self.params.initdead
+    }
+
     /// Returns the time until which a peer that this incarnation has never seen may still be booting (R-MEM-8).
     pub fn boot_deadline(&self) -> Timestamp {
-        let deadline = self.started_at + self.params.initdead;
+        let deadline = self.initdead_ends_at();
         self.network_up_since.map_or(deadline, |since| deadline.min(since + self.params.deadtime))
     }
 

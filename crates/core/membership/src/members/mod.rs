@@ -49,6 +49,8 @@ pub struct Membership {
     /// (R-MEM-5).
     listening_since: Timestamp,
     started_at: Timestamp,
+    /// The time from which `initdead` is measured.
+    boot_wait_from: Timestamp,
     last_message_number: MessageNumber,
     last_sequence: u64,
     /// The creation times of the most recent local heartbeats, oldest first.
@@ -73,6 +75,7 @@ impl Membership {
             peers,
             listening_since: now,
             started_at: now,
+            boot_wait_from: now,
             last_message_number: MessageNumber(0),
             last_sequence: 0,
             send_times: VecDeque::new(),

@@ -91,7 +91,7 @@ impl HaCfReader<'_> {
 
         let is_duplicate = paths.iter().any(|existing| match (existing, &path) {
             (HeartbeatPath::Serial { device, .. }, HeartbeatPath::Serial { device: other, .. }) => device == other,
-            (existing, path) => existing == path,
+            (existing, path) => existing == path && !path.is_unresolved(),
         });
         if is_duplicate {
             let diagnostic =
@@ -198,8 +198,7 @@ impl HaCfReader<'_> {
         };
         let diagnostic =
             error("unresolvable", word.span.clone(), format!("`{}` cannot be resolved: {reason}", word.text));
-        self.report
-            .push(diagnostic.help("use an IP address; otherwise hearthd waits at startup until the name resolves"));
+        self.report.push(diagnostic.help("correct the name, or use an IP address"));
         addresses
     }
 
@@ -260,9 +259,9 @@ impl HaCfReader<'_> {
                     .label("this line carries no heartbeats on this node")
                     .help("correct /etc/hosts: the name should resolve to the address of the interface"),
             );
-        } else if let Some(facts) =
-            facts.filter(|facts| !is_local && !facts.addresses.iter().any(|net| network_contains(*net, peer)))
-        {
+        } else if let Some(facts) = facts.filter(|facts| {
+            !is_local && !peer.is_unspecified() && !facts.addresses.iter().any(|net| network_contains(*net, peer))
+        }) {
             let networks =
                 facts.addresses.iter().map(|(ip, length)| format!("{ip}/{length}")).collect::<Vec<_>>().join(", ");
             let diagnostic = warning(

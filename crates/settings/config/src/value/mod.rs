@@ -378,6 +378,11 @@ pub enum HeartbeatPath {
 }
 
 impl HeartbeatPath {
+    /// Returns true for a `ucast` line whose host name has no address yet.
+    pub fn is_unresolved(&self) -> bool {
+        matches!(self, HeartbeatPath::Ucast { peer, .. } if peer.is_unspecified())
+    }
+
     /// Returns the speed of a slow path in bits per second, or `None` for a network. Slow paths are used sparingly
     /// while a network path works (R-WIRE-8).
     pub fn baud(&self) -> Option<u32> {

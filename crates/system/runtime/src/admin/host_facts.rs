@@ -46,7 +46,7 @@ impl HostWatcher {
         Arc::new(HostWatcher { directories, to_loop, reported: Mutex::default(), probes: Default::default() })
     }
 
-    fn report(&self, change: impl FnOnce(&mut HostFacts)) {
+    pub(crate) fn report(&self, change: impl FnOnce(&mut HostFacts)) {
         let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
         let previous = reported.clone();
         change(&mut reported);

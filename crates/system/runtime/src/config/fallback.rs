@@ -3,8 +3,9 @@
 //! The file `last-config` in the state directory holds the texts that the daemon has loaded last, encrypted. It omits the keys,
 //! because an old key must never come back.
 
-use super::files::{self, LocalEnvironment};
-use super::setup::Directories;
+use super::files::{self, LocalEnvironment, REFUSAL_SUFFIX};
+use super::host_names::Occasion;
+use super::setup::{DaemonError, Directories, StartConfig, parse_sources, read_sources};
 use crate::admin::versions::comments::read_with_known_comments;
 use crate::admin::versions::edit::{config_files, with_files};
 use crate::heartbeat::signers::removed_keys;
@@ -32,14 +33,37 @@ pub(crate) fn save_loaded_files(dirs: &Directories, sources: &Sources) {
 }
 
 /// Reads the files on disk without the texts that [`with_saved_files`] replaces, because one of those may be unreadable.
-pub(crate) fn read_without_texts(dirs: &Directories) -> std::io::Result<Sources> {
+fn read_without_texts(dirs: &Directories) -> std::io::Result<Sources> {
     files::read_sources_except(&dirs.config, &["ha.cf", "haresources", "resources.crm"])
 }
 
 /// Returns `on_disk` with the texts that were loaded last. Returns `None` without ha.cf, because the node may have been retired.
-pub(crate) fn with_saved_files(dirs: &Directories, on_disk: &Sources) -> Option<Sources> {
+fn with_saved_files(dirs: &Directories, on_disk: &Sources) -> Option<Sources> {
     on_disk.ha_cf.as_ref()?;
     Some(with_files(on_disk, &read_saved_files(dirs)?))
+}
+
+/// Reads the configuration with which the daemon will start. Unlike [`crate::load_config`], accepts any host name.
+///
+/// # Errors
+/// The files have an error, and those that were loaded last are missing or unusable too.
+pub fn load_start_config(dirs: &Directories, node: Option<&str>) -> Result<StartConfig, DaemonError> {
+    let parse = |sources| {
+        let mut environment = dirs.environment(Occasion::Start);
+        // A refusal would protect nothing now, and would leave the services running while a peer starts them too.
+        environment.ignores_permissions = crate::persistence::volatile::BootNoteFile::lists_resources(&dirs.run);
+        parse_sources(sources, &environment)
+    };
+    read_sources(dirs, node).and_then(parse).or_else(|error| {
+        // The saved texts may not fit scripts that are half installed.
+        let on_disk = files::complete_replacement(&dirs.config).and_then(|()| read_without_texts(dirs)).ok();
+        let on_disk = on_disk.map(|it| Sources { nodeinfo: node.map(str::to_owned).or(it.nodeinfo), ..it });
+        let Some(Ok(loaded)) = on_disk.and_then(|it| with_saved_files(dirs, &it)).map(parse) else { return Err(error) };
+        let errors = error.to_string();
+        let errors = errors.trim_end().trim_end_matches(REFUSAL_SUFFIX);
+        let notes = format!("{errors}\nhearthd: starting with the last working configuration instead\n");
+        Ok(StartConfig { notes, ..loaded })
+    })
 }
 
 /// Examines the files on disk whenever they have changed.
@@ -61,7 +85,7 @@ impl FileExaminer {
         }
 
         let load = |sources: &Sources| {
-            let parsed = hearth_config::parse(sources, &LocalEnvironment::new(&dirs.config));
+            let parsed = hearth_config::parse(sources, &dirs.environment(Occasion::Start));
             parsed.config.filter(|_| parsed.diagnostics.iter().all(|diagnostic| diagnostic.level < Level::Error))
         };
         self.0.take_if(|(examined, _)| *examined != on_disk);
@@ -82,6 +106,7 @@ impl FileExaminer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn stored_files_replace_everything_but_the_keys() {
@@ -91,5 +116,32 @@ mod tests {
         let saved = with_saved_files(&dirs, &on_disk).unwrap();
         assert!(saved.ha_cf.unwrap().starts_with("node h1 h2\n") && saved.crm.unwrap().starts_with("primitive vip"));
         assert_eq!(saved.authkeys, on_disk.authkeys);
+    }
+
+    /// Harm: a node stays down after a reboot, because an editor or a power cut has left NUL bytes in a file.
+    #[test]
+    fn a_file_that_is_not_text_is_replaced_by_the_saved_one_unless_it_holds_the_keys() {
+        let root = tempfile::tempdir().unwrap();
+        let dirs = Directories { config: root.path().into(), state: root.path().into(), run: root.path().into() };
+        let write = |name: &str, text: &str| {
+            std::fs::write(root.path().join(name), text).unwrap();
+            std::fs::set_permissions(root.path().join(name), std::fs::Permissions::from_mode(0o600)).unwrap();
+        };
+        write("ha.cf", "node a b\nucast lo 192.0.2.2\n");
+        write("haresources", "# Nothing yet.\n");
+        write("authkeys", "auth 1\n1 sha256 7c1e9b04d6f2a83559e0b7a1c4d8f3267e5a90bc\n");
+        let running = read_sources(&dirs, Some("a")).unwrap();
+        save_loaded_files(&dirs, &running);
+
+        for name in ["haresources", "ha.cf"] {
+            write(name, "a\0 \0");
+            let Ok(loaded) = load_start_config(&dirs, Some("a")) else { panic!("{name}: no fallback") };
+            assert!(loaded.sources == running && loaded.notes.contains("NUL bytes"), "{name}: {}", loaded.notes);
+            assert_eq!(FileExaminer::default().examine(&dirs, &running), Some(UnusableFiles::Fallback));
+        }
+
+        write("authkeys", "a\0u\0");
+        assert!(load_start_config(&dirs, Some("a")).is_err());
+        assert_eq!(FileExaminer::default().examine(&dirs, &running), Some(UnusableFiles::Fatal));
     }
 }

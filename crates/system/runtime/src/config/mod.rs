@@ -2,5 +2,6 @@
 
 pub(crate) mod fallback;
 pub mod files;
+pub(crate) mod host_names;
 pub(crate) mod setup;
 pub(crate) mod tools;

@@ -2,6 +2,7 @@
 
 use crate::admin::versions::comments::read_with_known_comments;
 use crate::config::files::{self, LocalEnvironment};
+use crate::config::host_names::{self, HostNames, Occasion};
 use crate::config::tools;
 use crate::persistence::storage::StorageError;
 use hearth_agents::named_script::NamedScripts;
@@ -21,6 +22,14 @@ pub struct Directories {
     pub state: PathBuf,
     /// The directory for data that survives a daemon restart: `/run/hearth`.
     pub run: PathBuf,
+}
+
+impl Directories {
+    /// Returns the parser's view of this node, with the last known addresses of the host names in ha.cf. Blocks.
+    pub(crate) fn environment(&self, occasion: Occasion) -> LocalEnvironment {
+        LocalEnvironment::new(&self.config)
+            .with_known_names(occasion, HostNames::read(&self.state.join(host_names::FILE_NAME)))
+    }
 }
 
 /// The reason why the daemon failed to start, to reload or to keep running.
@@ -67,6 +76,7 @@ pub struct StartConfig {
     /// The warnings and notes, as text.
     pub notes: String,
     pub(crate) sources: Sources,
+    pub(crate) names: HostNames,
 }
 
 /// Reads and checks the configuration files. `node` overrides the host name, as the file nodeinfo does.
@@ -74,8 +84,7 @@ pub struct StartConfig {
 /// # Errors
 /// [`DaemonError::Diagnostics`] with the diagnostics of all files.
 pub fn load_config(dirs: &Directories, node: Option<&str>) -> Result<StartConfig, DaemonError> {
-    let sources = read_sources(dirs, node)?;
-    parse_sources(&sources, dirs).map(|(config, notes)| StartConfig { config, notes, sources })
+    parse_sources(read_sources(dirs, node)?, &dirs.environment(Occasion::Reload))
 }
 
 /// Reads the configuration files, after completing an installation that was interrupted.
@@ -88,9 +97,10 @@ pub(crate) fn read_sources(dirs: &Directories, node: Option<&str>) -> Result<Sou
     Ok(sources)
 }
 
-/// Parses the files. Returns the configuration, and its warnings and notes as text.
-pub(crate) fn parse_sources(sources: &Sources, dirs: &Directories) -> Result<(Config, String), DaemonError> {
-    accept_parsed(sources, hearth_config::parse(sources, &LocalEnvironment::new(&dirs.config)))
+/// Parses the files.
+pub(crate) fn parse_sources(sources: Sources, environment: &LocalEnvironment) -> Result<StartConfig, DaemonError> {
+    let (config, notes) = accept_parsed(&sources, hearth_config::parse(&sources, environment))?;
+    Ok(StartConfig { config, notes, sources, names: environment.host_names() })
 }
 
 /// Returns the configuration with its rendered warnings, or all diagnostics if any is an error.

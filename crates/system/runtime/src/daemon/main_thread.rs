@@ -13,9 +13,11 @@ use crate::admin::reload::{
 use crate::admin::transaction::Transaction;
 use crate::admin::versions::edit::config_files;
 use crate::config::files::LocalEnvironment;
+use crate::config::host_names::HostNames;
 use crate::config::setup::{DaemonError, Directories, script_settings};
 use crate::daemon::background::{self, ReplyWorker};
 use crate::daemon::main_inbox::MainInbox;
+use crate::daemon::resolution::spawn_resolver;
 use crate::fencing::devices;
 use crate::fencing::slots::{PillRequest, SlotThread, TiebreakerThread};
 use crate::messages::{LoopMessage, LoopSender, MainMessage};
@@ -81,11 +83,13 @@ pub(crate) struct MainThread {
     requests: tokio::sync::mpsc::Receiver<MainRequest>,
     deploy: DeployService,
     ping_task: JoinHandle<()>,
+    host: Arc<HostWatcher>,
+    resolver_task: JoinHandle<()>,
 }
 
 impl MainThread {
     pub(crate) fn start(
-        (config, running): (Config, hearth_config::Sources),
+        (config, running, names): (Config, hearth_config::Sources, HostNames),
         (log, history): (Log, EventHistory),
         dirs: Directories,
         (node, version, commit): (Option<String>, &str, Option<&'static str>),
@@ -119,7 +123,7 @@ impl MainThread {
         worker.spawn(deploy.clone(), agent.clone(), to_loop.clone())?;
 
         let reviews = background::start_reviewer(readiness.clone(), to_loop.clone());
-        tokio::spawn(host.watch(deploy.clone()));
+        tokio::spawn(host.clone().watch(deploy.clone()));
         tokio::spawn(control::serve(listener, clients.clone(), to_loop.clone(), requests_tx));
         tokio::spawn(async {
             if let Err(error) = Reaper::immediate().run().await {
@@ -164,8 +168,10 @@ impl MainThread {
             boot_wall_ms,
             fence_timeouts_task,
             requests,
+            resolver_task: spawn_resolver(names, deploy.clone(), host.clone()),
             deploy,
             ping_task,
+            host,
         })
     }
 
@@ -444,6 +450,8 @@ impl MainThread {
         self.ops.fence_tracker().retain_devices(&loaded.config.cluster.fencing.devices);
         self.ping_task.abort();
         self.ping_task = spawn_pinger(&loaded.config, &self.agent, &self.to_loop);
+        self.resolver_task.abort();
+        self.resolver_task = spawn_resolver(std::mem::take(&mut loaded.names), self.deploy.clone(), self.host.clone());
         self.network.reconfigure(&loaded.config, &LocalEnvironment::new(&self.dirs.config));
 
         self.config = loaded.config.clone();

@@ -8,6 +8,5 @@ mod resolution;
 mod startup;
 mod supervise;
 
-pub use resolution::wait_for_names;
 pub use startup::{INHERITED_ATTRIBUTES_FILE, run};
 pub use supervise::supervise;

@@ -38,7 +38,7 @@ pub const INHERITED_ATTRIBUTES_FILE: &str = "inherited-attributes.json";
 /// # Errors
 /// See [`DaemonError`]. Except after [`DaemonError::System`], no resource has been started.
 pub fn run(
-    StartConfig { config, sources, .. }: StartConfig,
+    StartConfig { config, sources, names, .. }: StartConfig,
     dirs: Directories,
     node: Option<String>,
     version: &str,
@@ -130,9 +130,16 @@ pub fn run(
 
     let runtime = build_runtime().map_err(system_error("cannot create the async runtime"))?;
     let result = runtime.block_on(async {
-        let main =
-            MainThread::start((config, sources), (log, history), dirs, (node, version, commit), to_loop, agent, shared)
-                .map_err(system_error("cannot monitor the network (hearthd needs CAP_NET_ADMIN and CAP_NET_RAW)"))?;
+        let main = MainThread::start(
+            (config, sources, names),
+            (log, history),
+            dirs,
+            (node, version, commit),
+            to_loop,
+            agent,
+            shared,
+        )
+        .map_err(system_error("cannot monitor the network (hearthd needs CAP_NET_ADMIN and CAP_NET_RAW)"))?;
         let (done_tx, done_rx) = tokio::sync::oneshot::channel();
         std::thread::Builder::new()
             .name("decisions".into())

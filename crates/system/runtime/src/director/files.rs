@@ -78,7 +78,10 @@ fn locate_file(directory: &Path, name: &str) -> PathBuf {
 
 /// Reads a file and the files that it includes. May query a name server to resolve the names in them.
 pub fn read_director_config(directory: &Path, name: &str) -> DirectorConfig {
-    let system = LocalEnvironment::new(directory);
+    read_in_environment(directory, name, &LocalEnvironment::new(directory))
+}
+
+pub(super) fn read_in_environment(directory: &Path, name: &str, system: &LocalEnvironment) -> DirectorConfig {
     let (mut config, mut names, mut merged) =
         (DirectorConfig::default(), vec![name.to_owned()], BalancerConfig::default());
     let (mut index, mut is_valid) = (0, true);
@@ -101,7 +104,7 @@ pub fn read_director_config(directory: &Path, name: &str) -> DirectorConfig {
 
         crate::secrets::collect(|secrets| secrets.add_parameter_file(&text));
         let is_short = name.ends_with(BALANCE_EXTENSION);
-        let parsed = if is_short { short::parse(&text, &system) } else { ldirectord::parse(&text, &system) };
+        let parsed = if is_short { short::parse(&text, system) } else { ldirectord::parse(&text, system) };
         let mut diagnostics = parsed.diagnostics;
         let balancer = parsed.balancer.unwrap_or_default();
         diagnostics.extend(balancer.servers.iter().filter_map(|server| check_patterns(&text, server)));

@@ -25,7 +25,8 @@ pub use files::{
 pub use hearth_director::balance::{CheckKind, RealServer, VirtualServer};
 pub use hearth_lvs::real_server;
 
-use crate::config::setup::{Directories, load_config};
+use crate::config::fallback::load_start_config;
+use crate::config::setup::Directories;
 use crate::report::log::Log;
 use hearth_api::{BalanceReply, BalanceRequest};
 use hearth_config::{Config, Logging};
@@ -68,7 +69,7 @@ pub fn run_director(directories: &Directories, node: Option<&str>, name: &str) -
     let Some(_lock) = run_files.lock()? else { return Ok(()) };
 
     // If the cluster's configuration is invalid, the director continues without it. The daemon reports the errors.
-    let config: Option<Config> = load_config(directories, node).ok().map(|loaded| loaded.config);
+    let config: Option<Config> = load_start_config(directories, node).ok().map(|loaded| loaded.config);
     let logging = config.as_ref().map_or_else(Logging::default, |config| config.cluster.logging.clone());
     let (_log, warnings) = Log::start(&logging);
     warnings.iter().for_each(|note| tracing::warn!("{note}"));

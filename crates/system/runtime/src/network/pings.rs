@@ -68,7 +68,7 @@ fn send_requests(
     let now = clock::now();
     sent.retain(|_, (at, _, _)| now.since(*at) < interval * MAX_REPLY_INTERVALS);
     for target in targets {
-        for address in &target.addresses {
+        for address in target.addresses.iter().filter(|address| !address.is_unspecified()) {
             // A request that cannot be sent counts as unanswered.
             if let Ok(payload) = pinger.send(*address) {
                 sent.insert(payload, (now, *address, target.name.clone()));

@@ -307,7 +307,7 @@ impl DeployService {
     }
 
     /// Asks the main thread to load the files with `edit` applied. The request is serialised with all other reloads.
-    async fn load_with_edit(&self, edit: ConfigEdit) -> anyhow::Result<ReloadOutcome> {
+    pub(crate) async fn load_with_edit(&self, edit: ConfigEdit) -> anyhow::Result<ReloadOutcome> {
         let (reply_tx, reply_rx) = oneshot::channel();
         let stopping = || anyhow!("hearthd is stopping");
         let job = ReloadJob { commit: !matches!(edit, ConfigEdit::Check(_)), edit: Some(edit), force: false };

@@ -1,5 +1,6 @@
 //! The kinds of reload: which texts each one reads, and whether its resources replace the cluster's.
 
+use crate::config::host_names::HostNames;
 use hearth_api::{ConfigFiles, FileCheck, KeyStep};
 use hearth_controller::ReloadPrecedence;
 
@@ -20,6 +21,8 @@ pub(crate) enum ConfigEdit {
     },
     /// Applies one step of a key rotation to authkeys.
     Keys(KeyStep),
+    /// Keeps the running files, and gives their host names these addresses.
+    Addresses(HostNames),
 }
 
 /// A request to reload the configuration files.
@@ -50,13 +53,14 @@ impl ReloadJob {
             None | Some(ConfigEdit::Check(_)) => "a check".to_owned(),
             Some(ConfigEdit::Version { number, .. }) => format!("configuration version {number}"),
             Some(ConfigEdit::Keys(_)) => "hearth key rotate".to_owned(),
+            Some(ConfigEdit::Addresses(_)) => "a host name that has resolved".to_owned(),
         }
     }
 
     pub(super) fn precedence(&self) -> ReloadPrecedence {
         match &self.edit {
             Some(ConfigEdit::Version { base, .. }) => ReloadPrecedence::Over(*base),
-            Some(ConfigEdit::Keys(_)) => ReloadPrecedence::Never,
+            Some(ConfigEdit::Keys(_) | ConfigEdit::Addresses(_)) => ReloadPrecedence::Never,
             _ if self.force => ReloadPrecedence::Always,
             _ => ReloadPrecedence::UnlessOutdated,
         }

@@ -11,7 +11,8 @@ use crate::admin::objections::{ReviewScope, find_objections, require_no_objectio
 use crate::admin::versions::edit::{self, config_files, with_files};
 use crate::admin::versions::referenced;
 use crate::config::files::{self, REFUSAL_SUFFIX};
-use crate::config::setup::{DaemonError, Directories, accept_parsed, key_ring, parse_sources, read_sources};
+use crate::config::host_names::{HostNames, Occasion};
+use crate::config::setup::{DaemonError, Directories, accept_parsed, key_ring, load_config, read_sources};
 use crate::heartbeat::signers::removed_keys;
 use crate::heartbeat::transport::{self, PreparedPort};
 use crate::messages::{LoopMessage, LoopSender, ReloadQuery, ReloadedConfig};
@@ -49,6 +50,7 @@ pub(crate) struct RunningConfig {
 pub(crate) struct LoadedConfig {
     write_files: Option<WriteFiles>,
     pub(crate) sources: Sources,
+    pub(crate) names: HostNames,
     pub(crate) config: Config,
     /// The effects of loading this configuration on this node.
     pub(crate) file_check: FileCheck,
@@ -70,12 +72,18 @@ impl LoadedConfig {
     /// The log files are reopened even if they are unchanged, so that a reload after logrotate starts a new file.
     fn load_blocking(running: &RunningConfig, job: &ReloadJob) -> LoadResult {
         let RunningConfig { dirs, config: old, .. } = running;
-        let mut sources = read_sources(dirs, running.node.as_deref()).map_err(to_reload_error)?;
+        let mut system = dirs.environment(Occasion::Reload);
+        let mut sources = match &job.edit {
+            Some(ConfigEdit::Addresses(names)) => {
+                system = system.with_known_names(Occasion::Refresh, names.clone());
+                Sources::clone(&running.sources)
+            }
+            _ => read_sources(dirs, running.node.as_deref()).map_err(to_reload_error)?,
+        };
         let (edit, mut file_check) = (job.edit.as_ref(), FileCheck::default());
         let write_files =
             edit.map(|edit| apply_edit(running, edit, &mut sources, &mut file_check)).transpose()?.flatten();
 
-        let mut system = files::LocalEnvironment::new(&dirs.config);
         if let Some(ConfigEdit::Check(files) | ConfigEdit::Version { files, .. }) = edit {
             referenced::FileComparison { files_to_write: file_check.copies, differing_files: file_check.differing } =
                 referenced::compare_with_local(dirs, files);
@@ -88,7 +96,7 @@ impl LoadedConfig {
             }
         }
 
-        let parsed = hearth_config::parse(&sources, &system);
+        let (parsed, names) = (hearth_config::parse(&sources, &system), system.host_names());
         let blockers: Vec<_> =
             parsed.diagnostics.iter().filter(|diagnostic| diagnostic.blocks_changes()).cloned().collect();
         file_check.misspelled = preflight::misspelled_agents(&running.sources, &parsed.diagnostics, &system);
@@ -141,6 +149,7 @@ impl LoadedConfig {
         Ok(LoadedConfig {
             write_files,
             sources,
+            names,
             config,
             file_check,
             review,
@@ -229,7 +238,9 @@ impl LoadedConfig {
         loaded.file_check.stranded.clone_from(&loaded.review.stranded_groups);
         loaded.review.is_stale &= loaded.precedence == ReloadPrecedence::UnlessOutdated;
 
-        if job.commit && !loaded.file_check.objections.is_empty() {
+        // A line that receives heartbeats counts as working, even if it is sending to a missing or outdated address.
+        if job.commit && !loaded.file_check.objections.is_empty() && !matches!(job.edit, Some(ConfigEdit::Addresses(_)))
+        {
             return Err(DaemonError::Configuration(loaded.file_check.objections.join("\n")));
         }
         if job.edit.is_none() && !job.force && !loaded.review.is_stale {
@@ -337,6 +348,7 @@ fn apply_edit(
                 (files.clone(), has_edits && matches!(edit, ConfigEdit::Version { keeps_edits: true, .. }));
             Ok((!is_kept).then(|| -> WriteFiles { Box::new(move || edit::install_files(&dirs, &on_disk, &files)) }))
         }
+        ConfigEdit::Addresses(_) => Ok(None),
         ConfigEdit::Keys(_) if check.has_key_edits => {
             Err(DaemonError::Configuration("authkeys was edited: run `hearth reload`, or undo the edit".to_owned()))
         }
@@ -350,9 +362,7 @@ fn apply_edit(
 
 /// Returns true if the files on disk mean the same as the running configuration.
 fn has_running_meaning(running: &RunningConfig) -> bool {
-    let parsed =
-        read_sources(&running.dirs, running.node.as_deref()).and_then(|sources| parse_sources(&sources, &running.dirs));
-    parsed.is_ok_and(|(config, _)| config == running.config)
+    load_config(&running.dirs, running.node.as_deref()).is_ok_and(|loaded| loaded.config == running.config)
 }
 
 /// Adapts a configuration error to a reload. Rendered diagnostics end with a remark that the daemon was not started,

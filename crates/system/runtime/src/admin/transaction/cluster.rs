@@ -61,7 +61,7 @@ impl ClusterClient<'_> {
     }
 
     pub(super) fn environment(&self) -> LocalEnvironment {
-        LocalEnvironment::new(&self.directories().config)
+        self.directories().environment(crate::config::host_names::Occasion::Reload)
     }
 
     /// Parses `files` as `node` would, but with the interfaces and programs of this node. Returns `None` if they have errors.

@@ -1,5 +1,6 @@
 //! The parser's [`Environment`] on a real node.
 
+use crate::config::host_names::{self, HostNames, Occasion, Resolver};
 use hearth_agents::script::Scripts;
 use hearth_config::{Environment, InterfaceFacts};
 use hearth_types::{AgentClass, NodeName, ResourceSpec};
@@ -7,7 +8,7 @@ use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::IpAddr;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,6 +28,8 @@ pub struct LocalEnvironment {
     listed_interfaces: Arc<Mutex<Option<BTreeMap<String, InterfaceFacts>>>>,
     /// The scripts, programs and files that queries have found.
     used_paths: Arc<Mutex<BTreeSet<PathBuf>>>,
+    /// The fallback for host names that do not resolve. Without it, they are errors.
+    resolver: Option<Arc<Mutex<Resolver>>>,
     /// True if [`Environment::permission_errors`] should report nothing.
     pub(crate) ignores_permissions: bool,
 }
@@ -39,8 +42,22 @@ impl LocalEnvironment {
             pending_files: BTreeMap::new(),
             listed_interfaces: Arc::default(),
             used_paths: Arc::default(),
+            resolver: None,
             ignores_permissions: false,
         }
+    }
+
+    /// Makes host names that do not resolve fall back on their `known` addresses.
+    pub(crate) fn with_known_names(self, occasion: Occasion, known: HostNames) -> Self {
+        LocalEnvironment { resolver: Some(Arc::new(Mutex::new(Resolver::new(occasion, known)))), ..self }
+    }
+
+    /// Returns the host names that have been requested since [`LocalEnvironment::with_known_names`].
+    pub(crate) fn host_names(&self) -> HostNames {
+        self.resolver
+            .as_ref()
+            .map(|it| it.lock().unwrap_or_else(PoisonError::into_inner).used.clone())
+            .unwrap_or_default()
     }
 
     pub(crate) fn scripts(&self) -> &Scripts {
@@ -152,13 +169,10 @@ impl Environment for LocalEnvironment {
     }
 
     fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, String> {
-        let mut addresses: Vec<IpAddr> = Vec::new();
-        for address in (host, 0).to_socket_addrs().map_err(|error| error.to_string())? {
-            if !addresses.contains(&address.ip()) {
-                addresses.push(address.ip());
-            }
+        match self.resolver.as_ref().filter(|_| host.parse::<IpAddr>().is_err()) {
+            Some(resolver) => resolver.lock().unwrap_or_else(PoisonError::into_inner).resolve(host),
+            None => host_names::look_up(host),
         }
-        Ok(addresses)
     }
 
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {

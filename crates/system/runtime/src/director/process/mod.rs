@@ -7,12 +7,14 @@ mod role;
 mod tests;
 
 use super::events::EventReporter;
-use super::files::{DirectorConfig, read_director_config};
+use super::files::{DirectorConfig, read_in_environment};
 use super::host_prober::{HostProber, TimedProbeEvent};
 use super::kernel;
 use super::maintenance::MaintenanceWatcher;
 use super::run_files::RunFiles;
 use super::socket;
+use crate::config::files::LocalEnvironment;
+use crate::config::host_names::{self, HostNames, Occasion};
 use crate::config::setup::{Directories, script_settings};
 use crate::os::clock;
 use anyhow::{Context, bail};
@@ -78,6 +80,8 @@ struct DirectorProcess {
     maintenance_weights: WeightOverrides,
     maintenance: MaintenanceWatcher,
     is_autoreload_enabled: bool,
+    /// The task that ends when a host name turns out to have other addresses than the last known ones.
+    resolver_task: Option<tokio::task::JoinHandle<HostNames>>,
     modification_times: Vec<(PathBuf, Option<SystemTime>)>,
     /// The reason why no configuration is loaded, or `None` if one is.
     config_error: Option<String>,
@@ -196,6 +200,7 @@ impl DirectorProcess {
             maintenance_weights: WeightOverrides::new(),
             maintenance,
             is_autoreload_enabled: false,
+            resolver_task: None,
             modification_times: Vec::new(),
             config_error: None,
             kernel_error: None,
@@ -241,9 +246,17 @@ impl DirectorProcess {
         }
     }
 
-    async fn read_files(&self) -> DirectorConfig {
+    async fn read_files(&mut self) -> DirectorConfig {
         let (directory, name) = (self.directories.config.clone(), self.name.clone());
-        tokio::task::spawn_blocking(move || read_director_config(&directory, &name)).await.unwrap_or_default()
+        let file = self.directories.state.join(format!("{}-{}", host_names::FILE_NAME, self.run_files.name()));
+        let system = LocalEnvironment::new(&directory).with_known_names(Occasion::Reload, HostNames::read(&file));
+        let read = move || (read_in_environment(&directory, &name, &system), system.host_names());
+        let (config, names) = tokio::task::spawn_blocking(read).await.unwrap_or_default();
+        if config.balancer.is_some() {
+            let task = tokio::spawn(names.wait_for_new_addresses(file, |_| {}));
+            self.resolver_task.replace(task).inspect(|previous| previous.abort());
+        }
+        config
     }
 
     /// Applies a configuration that has been read. A file with errors changes nothing.
@@ -291,8 +304,10 @@ impl DirectorProcess {
     }
 
     async fn reload_if_modified(&mut self) {
-        if self.is_autoreload_enabled
-            && self.modification_times.iter().any(|(path, time)| modification_time(path) != *time)
+        let has_new_addresses = self.resolver_task.take_if(|task| task.is_finished()).is_some();
+        if has_new_addresses
+            || (self.is_autoreload_enabled
+                && self.modification_times.iter().any(|(path, time)| modification_time(path) != *time))
         {
             // Errors have been logged.
             drop(self.reload().await);

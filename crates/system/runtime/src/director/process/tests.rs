@@ -52,3 +52,20 @@ async fn a_weight_that_cannot_be_saved_never_takes_effect() {
     process.apply_weights();
     assert_eq!(process.director.weight_override(&process.director.servers()[0].servers[0]), None);
 }
+
+/// Harm: the virtual servers do not start after a power failure, because they include the name server.
+#[tokio::test]
+async fn a_real_server_whose_name_does_not_resolve_keeps_its_last_known_address() {
+    let root = tempfile::tempdir().unwrap();
+    let mut process = start_director(root.path()).await;
+    // The label is too long for a DNS query.
+    let name = "x".repeat(70);
+    fs::write(root.path().join("conf/web.cf"), file_text(80).replace("192.0.2.11", &name)).unwrap();
+    assert!(process.reload().await.is_err());
+
+    process.resolver_task.take().unwrap().abort();
+    fs::create_dir(root.path().join("state")).unwrap();
+    fs::write(root.path().join("state/host-addresses-web.cf"), format!(r#"{{"{name}":["192.0.2.12"]}}"#)).unwrap();
+    process.reload().await.unwrap();
+    assert_eq!(process.director.servers()[0].servers[0].address.to_string(), "192.0.2.12:80");
+}

@@ -167,9 +167,12 @@ impl HeartbeatPorts {
     /// whose interface has been replaced.
     pub(crate) fn reopen_ports(&mut self, now: Timestamp, interfaces_changed: bool) -> Vec<LinkChange> {
         let mut changes = Vec::new();
-        if interfaces_changed {
+        let is_any_open = self.ports.iter().any(|port| port.transport.is_some());
+        if interfaces_changed || !is_any_open {
             self.mark_lines_to_self();
         }
+        // A node that is still waiting for DHCP could exchange broadcasts, but only until it starts a virtual IP (R-MEM-7).
+        let awaits_address = !is_any_open && self.ports.iter().all(Port::lacks_address);
 
         for port in &mut self.ports {
             if interfaces_changed
@@ -180,7 +183,10 @@ impl HeartbeatPorts {
             }
 
             if port.transport.is_none() && (interfaces_changed || now >= port.retry_at) {
-                let opened = port.open_now(&self.disk_settings);
+                let opened = match awaits_address {
+                    true => Err(anyhow::anyhow!("{} has no address of its own yet", port.key().0)),
+                    false => port.open_now(&self.disk_settings),
+                };
                 let error = opened.err().map(|error| format!("{error:#}"));
                 port.retry_at = now + REOPEN_INTERVAL;
                 port.report_all_lines(error.as_deref(), &mut changes);
@@ -216,6 +222,9 @@ impl HeartbeatPorts {
 
         let result = match &mut port.transport {
             None => return,
+            Some(_) if port.lines[line].config.is_unresolved() => {
+                Err(PortFailure::Transient("its host name does not resolve".to_owned()))
+            }
             Some(Transport::Udp(udp)) => udp.send(&port.lines[line].config, packet),
             Some(Transport::Serial(serial)) => serial.send(now, packet, topic),
             Some(Transport::Disk(disk)) => disk.send(now, packet, topic),
@@ -308,8 +317,14 @@ impl HeartbeatPorts {
     }
 
     /// Returns true if any packet can be received: at least one port is open and, if it is a disk, responding.
+    ///
+    /// A port does not count while it lacks the addresses of all peers. They may be unable to resolve this node's name too.
     pub(crate) fn can_receive(&self) -> bool {
-        self.ports.iter().any(|port| match &port.transport {
+        let lacks_peers = |port: &Port| {
+            port.lines.iter().any(|line| line.config.is_unresolved())
+                && port.lines.iter().all(|line| line.config.is_unresolved() || line.is_to_self)
+        };
+        self.ports.iter().filter(|port| !lacks_peers(port)).any(|port| match &port.transport {
             Some(Transport::Disk(disk)) => disk.error(clock::now()).is_none(),
             open => open.is_some(),
         })
@@ -388,6 +403,18 @@ impl Port {
             }
             path => nix::net::if_::if_nametoindex(port_key(path).0).is_ok(),
         }
+    }
+
+    /// Returns true if the port's interface exists, but the node has no address for it yet.
+    fn lacks_address(&self) -> bool {
+        let destination = match &self.lines[0].config {
+            HeartbeatPath::Ucast { peer, .. } => *peer,
+            HeartbeatPath::Bcast { .. } | HeartbeatPath::Mcast { .. } => std::net::Ipv4Addr::BROADCAST.into(),
+            HeartbeatPath::Mcast6 { group, .. } => (*group).into(),
+            HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. } => return false,
+        };
+        nix::net::if_::if_nametoindex(self.key().0)
+            .is_ok_and(|index| hearth_net::lacks_source(index, destination).unwrap_or(false))
     }
 
     fn paths(&self) -> Vec<&HeartbeatPath> {
