@@ -85,7 +85,7 @@ impl ForeignContainers {
             _ => return None,
         };
         let program = scripts.resource_dirs.last()?.join("container");
-        program.is_file().then(|| ForeignContainers { program, selection, is_unit: matches!(agent, Agent::Unit(_)) })
+        program.is_file().then_some(ForeignContainers { program, selection, is_unit: matches!(agent, Agent::Unit(_)) })
     }
 
     /// Applies an operation to the containers after the agent has performed it, and returns the combined outcome. If the

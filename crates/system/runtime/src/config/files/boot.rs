@@ -230,7 +230,8 @@ mod tests {
             "primitive db systemd:postgresql op monitor intervall=soon\ngroup all db missing",
             "rsc_template base lsb:postgresql\nprimitive db @base\nno such line",
             "primitive db service:postgresql params note=\"open",
-            r#"<resources><primitive id="db" class="ocf" provider="heartbeat" type="pgsql"/></resources>"#,
+            r#"<cib><configuration><resources><primitive id="db" class="ocf" provider="heartbeat" type="pgsql"/>
+                </resources></configuration></cib>"#,
         ] {
             let unreadable = ("haresources/file", "");
             assert_eq!(held_services(&[ha_cf, unreadable, ("resources.crm", text)]), "postgresql", "{text}");
