@@ -96,6 +96,17 @@ async fn a_container_with_a_restart_policy_may_crash_while_its_project_settles()
     assert!(site.read_file("containers/worker").contains("|running|0||no|"));
 }
 
+/// Harm: after an upgrade of Hearth, a service whose restart policy it has turned off passes for a finished job.
+#[tokio::test]
+async fn a_stored_restart_policy_keeps_its_meaning() {
+    let site = started_project(true).await;
+    let sample = include_str!("../stored/restart-policy");
+    assert_eq!(site.read_file("restart-policies/worker"), sample.replace("job", "worker"));
+    fs::write(site.file("restart-policies/job"), sample).unwrap();
+    set_container(&site, "job", "exited|0||no|0");
+    assert!(failure_message(run_project(&site, Monitor).await).contains("job has exited with 0"));
+}
+
 /// Harm: half a project runs on a backup node, or counts as the whole one after a takeover.
 #[tokio::test]
 async fn a_partial_copy_is_found_and_then_stopped_or_completed() {
