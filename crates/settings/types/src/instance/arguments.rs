@@ -14,6 +14,11 @@ const NOTIFY_PREFIX: &str = "CRM_meta_notify_";
 /// have.
 const MIGRATE_PREFIX: &str = "CRM_meta_migrate_";
 
+/// Returns true for an argument that Hearth has added, and false for one that the operator has configured.
+pub fn is_meta_argument(argument: &str) -> bool {
+    argument.starts_with(META_PREFIX)
+}
+
 /// Returns the name of the environment variable in which an OCF agent finds a meta attribute.
 pub fn meta_variable(attribute: &str) -> String {
     format!("OCF_RESKEY_{META_PREFIX}{}", attribute.replace('-', "_"))
@@ -83,7 +88,7 @@ impl ResourceSpec {
 
     /// Returns the arguments that the operator has configured.
     pub fn configured_args(&self) -> impl Iterator<Item = &String> {
-        self.args.iter().filter(|arg| !arg.starts_with(META_PREFIX))
+        self.args.iter().filter(|arg| !is_meta_argument(arg))
     }
 
     /// Returns the parameter names and values that an OCF agent receives during an operation.

@@ -2,6 +2,7 @@
 //! and ports that are in use.
 
 use hearth_config::{Config, Diagnostic, FileKind, HeartbeatPath, Level, Sources};
+use hearth_types::instance::arguments::is_meta_argument;
 use hearth_types::{ResourceKind, ResourceSpec, ScriptName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -207,7 +208,7 @@ const CLIENT_AGENTS: [&str; 10] =
 /// Returns the names under which the init system may know the service that an agent runs with these arguments.
 pub(super) fn service_names<'a>(agent: &'a str, arguments: &[String]) -> Vec<&'a str> {
     // The parameters of an init script can only be those that Hearth adds to a clone.
-    let has_arguments = arguments.iter().any(|argument| !argument.starts_with("CRM_meta_"));
+    let has_arguments = arguments.iter().any(|argument| !is_meta_argument(argument));
     let name = match ScriptName::parse(agent) {
         ScriptName::Unit(name) => return vec![name],
         ScriptName::Ocf { kind, .. } if CLIENT_AGENTS.contains(&kind) => return Vec::new(),
