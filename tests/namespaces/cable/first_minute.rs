@@ -6,7 +6,7 @@ use hearth_lab::ConfigFiles;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-/// Harm: a new user is told to start a daemon that cannot start, or an operator to set up a cluster that exists.
+/// Harm: Hearth advises a new user to start a daemon that cannot start, or an operator to set up a cluster that exists.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn only_a_machine_without_a_configuration_is_led_to_the_setup() {

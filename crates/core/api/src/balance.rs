@@ -149,7 +149,7 @@ impl RealServerView {
 }
 
 impl VirtualServerView {
-    /// Returns `None` if the virtual server is healthy. A real server that an operator has drained is no fault, unless it was the last.
+    /// Returns `None` if the virtual server is healthy. A real server that an operator has drained is not a fault, unless it was the last.
     pub fn fault(&self) -> Option<VirtualServerFault> {
         let failed =
             self.real_servers.iter().filter(|it| matches!(it.state, RealServerState::Down | RealServerState::Held));

@@ -27,7 +27,7 @@ pub enum FindingSeverity {
 pub struct Finding {
     /// The fact.
     pub kind: FindingKind,
-    /// Its effect on the health.
+    /// The effect on the health.
     pub severity: FindingSeverity,
     /// True if an operator's command explains it.
     pub is_planned: bool,
@@ -179,11 +179,11 @@ pub enum FindingKind {
 pub struct GroupDown {
     /// The id of the group.
     pub id: String,
-    /// Its label.
+    /// The group's label.
     pub label: String,
-    /// Its node.
+    /// The group's node.
     pub node: Option<String>,
-    /// Its state.
+    /// The group's state.
     pub state: RunState,
     /// The first member that could not be stopped, with its node.
     pub stuck: Option<(String, String)>,

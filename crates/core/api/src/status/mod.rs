@@ -102,7 +102,7 @@ pub struct Status {
     /// this in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directors: Vec<crate::BalanceView>,
-    /// What is wrong, and the states that commands have caused, in the order of their importance.
+    /// The faults, and the states that commands have caused, in the order of their importance.
     #[serde(default)]
     pub findings: Vec<crate::FindingView>,
     /// The latest failovers and moves, newest first.

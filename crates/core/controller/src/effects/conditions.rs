@@ -11,7 +11,7 @@ use std::time::Duration;
 /// a cluster.
 const CONFIRM_AFTER: Duration = Duration::from_secs(10);
 
-/// What a review of the findings has shown.
+/// The result of a review of the findings.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ConditionReport {
     /// The conditions on which the findings are conclusive. One that has never held is left out.

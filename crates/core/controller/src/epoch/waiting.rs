@@ -21,7 +21,7 @@ pub(crate) struct WaitCondition {
     pub kind: WaitKind,
 }
 
-/// What can end a wait.
+/// The events that can end a wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum WaitKind {
     /// A timeout, or the return of the peer.

@@ -47,7 +47,7 @@ pub(crate) struct Downtime {
     pub noticed_at: Timestamp,
     /// The time for which the interruption had lasted then.
     pub detection: Duration,
-    /// The wall time that stands in for the beginning, if this node has missed that, in milliseconds since 1970.
+    /// The wall time that replaces the beginning, if this node has missed that, in milliseconds since 1970.
     pub estimated_from_ms: Option<u64>,
     /// The time at which the group got its latest node.
     pub assigned_at: Option<Timestamp>,

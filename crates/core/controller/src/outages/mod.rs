@@ -51,7 +51,7 @@ pub(crate) struct Outages {
     changed: BTreeSet<GroupId>,
 }
 
-/// What this node knows about a group's last run.
+/// This node's knowledge of a group's last run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct GroupTrack {
     /// The node on which this daemon last saw the group running.

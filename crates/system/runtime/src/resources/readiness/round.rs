@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 pub(super) enum Progress {
     /// The test of this subject has begun.
     Began(GroupId, String),
-    /// That test has ended. The fault applies if it has failed.
+    /// The last test that began has ended. The fault applies if it has failed.
     Ended(ReadinessTest, TestFault),
 }
 
