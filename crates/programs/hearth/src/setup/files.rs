@@ -56,7 +56,7 @@ pub(super) fn generate_files(
             ha_cf.push_str("\n# How often each check:: in haresources runs.\nmonitor 500ms check\n")
         }
         Some("pg_isready") => {
-            ha_cf.push_str("\n# The check fails until a crash recovery has ended.\ntimeout start 1h check\n")
+            ha_cf.push_str("\n# The check fails until a crash recovery has ended.\ntimeout start 60m check\n")
         }
         _ => {}
     }
@@ -245,12 +245,14 @@ mod tests {
         let nodes = [1, 2].map(|n| test_node(&format!("web{n}"), &format!("address eth0 10.0.0.{n}/24\n")));
         for (check, expected) in [
             ("http://10.0.0.50/", Some("monitor 500ms check")),
-            ("pg_isready::-p::5432", Some("timeout start 1h check")),
+            ("pg_isready::-p::5432", Some("timeout start 60m check")),
             ("redis-cli::ping", None),
         ] {
             let tests = ServiceTests { check: Some(check.into()), ..ServiceTests::default() };
             let files = generate(&nodes, "--address 10.0.0.50 --service shop", &tests).expect("files");
             assert_eq!(files.ha_cf.lines().find(|line| line.ends_with(" check")), expected);
+            let duration = expected.and_then(|line| line.rsplit(' ').nth(1));
+            assert!(duration.is_none_or(|text| hearth_config::parse_duration(text).is_some()), "{expected:?}");
         }
     }
 
