@@ -243,7 +243,8 @@ fn drill_moves_a_silent_service_back_without_waiting_a_minute() {
     let output = run_drill(&testbed, &[]);
 
     let steps = parse_steps(&output);
-    assert_eq!(steps[0], ("move".to_owned(), Some("the limit is 5000 ms".to_owned()), None), "{output:?}");
+    let reason = "the service does not respond to other nodes; check the firewall of its node";
+    assert_eq!(steps[0], ("move".to_owned(), Some(reason.to_owned()), None), "{output:?}");
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert!(report["steps"][0]["waited_ms"].as_u64().unwrap() < 60_000, "{report}");
     assert!(!output.status.success(), "{output:?}");

@@ -387,6 +387,9 @@ impl Drill<'_> {
         if waited_ms > self.options.allowed || !is_serving {
             failure_reason.get_or_insert(match client.blind_spot(finished) {
                 Some(reason) => format!("the service {UNVERIFIED}: {reason}"),
+                None if !is_serving => {
+                    "the service does not respond to other nodes; check the firewall of its node".into()
+                }
                 None => format!("the limit is {} ms", self.options.allowed),
             });
         }
