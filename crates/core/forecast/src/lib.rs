@@ -118,7 +118,7 @@ pub fn groups_stranded_without<'a>(
     state.model.groups.iter().zip(destinations_without(state, view, node)).filter_map(stranded).collect()
 }
 
-/// Returns the groups of a node that no other node would run after its clean shutdown. A group that the configuration confines to
+/// Returns the groups of a node that no other node would be ready to run after its clean shutdown. A group that the configuration confines to
 /// the node is not among them, because it can never have another.
 pub fn groups_without_other_node<'a>(
     settings: &ClusterConfig,
@@ -128,7 +128,7 @@ pub fn groups_without_other_node<'a>(
 ) -> Vec<&'a GroupSpec> {
     let is_stranded = |(group, destination): &(&GroupSpec, Destination)| {
         let is_owner = state.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *node);
-        let objects = |other| move_objection(state, group, node, other).is_some();
+        let objects = |other| readiness_risk(state, group, other).is_some();
         let is_wanted = !group.is_instance() && !state.overrides.enabled_members(group).is_empty();
         is_owner && is_wanted && destination.node.as_ref().is_none_or(objects)
     };
