@@ -279,11 +279,11 @@ pub enum Input {
     },
     /// The groups whose readiness tests are failing on this node.
     Readiness(crate::FailedTests),
-    /// The start of a `check::` is waiting for its service, or has ended.
+    /// The start of a `check::` is waiting for its service, or a started resource for the package manager; or that wait has ended.
     StartWaiting {
-        /// The check.
+        /// The resource.
         resource: hearth_types::ResourceId,
-        /// The latest response, or `None` if the start has ended.
+        /// The latest response, or `None` if the wait has ended.
         reason: Option<String>,
     },
     /// A call of [`Output::Notify`] has failed.

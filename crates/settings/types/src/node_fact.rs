@@ -23,6 +23,8 @@ pub enum NodeFact<'a> {
     StartBlocked(&'a str),
     /// A start or stop in this group has outlasted its timeout. The value describes it.
     Delayed(&'a str),
+    /// The package manager has stopped a service of this group. The value is `yes`.
+    Upgrading(&'a str),
     /// A script of this group cannot be run. The value is the error.
     BrokenScript(&'a str),
     /// Fence devices are failing. The value is the affected nodes or `*`, a colon, and one failing device.
@@ -82,6 +84,7 @@ impl<'a> NodeFact<'a> {
             Some(("start-failed", resource)) => NodeFact::StartFailed(resource),
             Some(("start-blocked", group)) => NodeFact::StartBlocked(group),
             Some(("delayed", group)) => NodeFact::Delayed(group),
+            Some(("upgrading", group)) => NodeFact::Upgrading(group),
             Some(("broken-script", group)) => NodeFact::BrokenScript(group),
             Some(("assigned", ip)) => NodeFact::Provider(ip.parse().ok()?),
             Some(("probe", port)) => NodeFact::ProbePort(port.parse().ok()?),
@@ -105,6 +108,7 @@ impl<'a> NodeFact<'a> {
             NodeFact::StartFailed(resource) => format!("start-failed::{resource}"),
             NodeFact::StartBlocked(group) => format!("start-blocked::{group}"),
             NodeFact::Delayed(group) => format!("delayed::{group}"),
+            NodeFact::Upgrading(group) => format!("upgrading::{group}"),
             NodeFact::BrokenScript(group) => format!("broken-script::{group}"),
             NodeFact::Provider(ip) => format!("assigned::{ip}"),
             NodeFact::ProbePort(port) => format!("probe::{port}"),
@@ -124,7 +128,7 @@ mod tests {
         let stored = "unready::a::b readiness-unknown start-failed::db start-blocked::web delayed::web broken-script::web \
             cannot-fence cannot-lock-disk no-carrier link-settling quarantines local-settings reloading fence-turn \
             assigned::2001:db8::1 probe::8080 anycast::192.0.2.1 unusable-files no-reserve disabled-at-boot \
-            path-fails::web unreachable::web unrepaired::check::web:80";
+            path-fails::web unreachable::web upgrading::web unrepaired::check::web:80";
         for name in stored.split(' ') {
             assert_eq!(NodeFact::parse(name).map(NodeFact::name).as_deref(), Some(name));
         }

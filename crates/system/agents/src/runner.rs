@@ -9,8 +9,8 @@ use crate::script::{self, PackageManager, Scripts};
 use crate::{address, check, filesystem};
 use hearth_net::AddressAgent;
 use hearth_types::{
-    AgentClass, MountPolicy, OpAction, OpOutcome, OpRequest, OpResult, ResourceKind, ResourceModel, ScriptName,
-    Timestamp,
+    AgentClass, MountPolicy, OpAction, OpOutcome, OpRequest, OpResult, ResourceId, ResourceKind, ResourceModel,
+    ScriptName, Timestamp,
 };
 use nix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
@@ -75,7 +75,8 @@ impl Agents {
         Agents { exit_watcher: Some(ExitWatcher::new(on_exit)), ..self }
     }
 
-    /// Calls `on_wait` with the response of a check that keeps failing during its start.
+    /// Calls `on_wait` with the response of a check that keeps failing during its start, and while a resource waits for
+    /// the package manager.
     pub fn with_wait_callback(self, on_wait: check::WaitCallback) -> Agents {
         Agents { on_wait, ..self }
     }
@@ -85,6 +86,12 @@ impl Agents {
     pub fn with_watches_of(self, previous: &Agents) -> Agents {
         let packages = self.packages.zip(previous.packages.as_ref()).map(|(new, old)| new.with_waits_of(old));
         Agents { exit_watcher: previous.exit_watcher.clone(), packages, ..self }
+    }
+
+    /// Returns the time until the next recurring monitor of a resource. The end of an upgrade should be noticed soon.
+    pub fn monitor_pause(&self, id: &ResourceId, period: Duration) -> Duration {
+        let is_upgrading = self.packages.as_ref().is_some_and(|packages| packages.is_awaited_by(id));
+        if is_upgrading { period.min(Duration::from_millis(500)) } else { period }
     }
 
     /// Runs one operation. Always returns, at the latest after its time limit, plus the grace period of a script
@@ -135,10 +142,15 @@ impl Agents {
         }
         let has_failed =
             request.action == OpAction::Monitor && !matches!(outcome, OpOutcome::Ok | OpOutcome::Cancelled);
-        if let Some(packages) = &self.packages
-            && packages.excuses(&self.scripts, request, has_failed).await
-        {
-            outcome = OpOutcome::Ok;
+        if let Some(packages) = self.packages.as_ref().filter(|_| request.resource.kind == ResourceKind::Script) {
+            let (id, was_excused) = (&request.resource.id, packages.is_awaited_by(&request.resource.id));
+            let is_excused = packages.excuses(&self.scripts, request, has_failed).await;
+            if is_excused != was_excused {
+                (self.on_wait)(id, is_excused.then(|| "packages are being installed".into()));
+            }
+            if is_excused {
+                outcome = OpOutcome::Ok;
+            }
         }
         self.scripts.record_duration(request, &outcome, started_at.elapsed());
         OpResult { id: request.id, outcome, duration: started_at.elapsed(), remark }

@@ -131,6 +131,8 @@ pub enum FindingKind {
     ShortKey,
     /// A fence command against a node that is alive may still act (R-PAIR-9).
     FenceInFlight { node: String, is_serving: bool },
+    /// The package manager has stopped a service, and should start it again.
+    AwaitsPackage { node: String },
     /// The provider has not routed an address to its owner yet.
     AwaitsProvider { ip: IpAddr, node: String, error: Option<String>, is_overdue: bool },
     /// The owner of an address has stopped asking the provider for it.

@@ -268,6 +268,9 @@ fn describe_detail(kind: &FindingKind) -> Option<String> {
             let remedy = stopped.first().map(|_| join_commands("resource start", stopped));
             format!("{} disabled{}.", names_are(names), affix(": run ", remedy, " to end that"))
         }
+        AwaitsPackage { node } => {
+            format!("A package upgrade on {node} has stopped the service, and should start it again.")
+        }
         AwaitsProvider { ip, node, error, is_overdue } => {
             let delay = if *is_overdue && error.is_none() { ", which has taken too long" } else { "" };
             format!("Waiting for the provider to assign {ip} to {node}{delay}{}.", affix(": ", error.as_ref(), ""))

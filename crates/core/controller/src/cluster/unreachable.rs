@@ -1,4 +1,4 @@
-//! Finds the probe port or address provider that keeps clients from a running group.
+//! Finds the package upgrade, probe port or address provider that keeps clients from a running group.
 
 use super::Cluster;
 use hearth_api::FindingKind;
@@ -13,6 +13,9 @@ pub(crate) fn unreachable_finding<'a>(
     (group, node): (&GroupId, &str),
     fact: impl Fn(NodeFact<'_>) -> Option<&'a str>,
 ) -> Option<(FindingSeverity, FindingKind)> {
+    if fact(NodeFact::Upgrading(group.as_str())).is_some() {
+        return Some((Degraded, FindingKind::AwaitsPackage { node: node.to_string() }));
+    }
     let addressing = &cluster.config().addressing;
     let mut ports = addressing.probes.iter().filter(|(_, id)| *id == group);
     let closed = ports.find_map(|(&port, _)| {

@@ -1,9 +1,10 @@
 //! Publishes the starts that cannot proceed on this node, so that every node shows the group as blocked, with the cause.
-//! Starts and stops that outlast their timeout are published in the same way, and so are broken scripts and restarts that have not helped.
+//! Starts and stops that outlast their timeout are published in the same way, and so are package upgrades, broken scripts and restarts that have not helped.
 
 use super::Resources;
 use crate::cluster::Cluster;
 use hearth_cib::ClusterState;
+use hearth_executor::LocalState;
 use hearth_types::NodeFact;
 use hearth_types::output::shorten_text;
 use hearth_types::{GroupSpec, OpAction, ResourceId, Timestamp};
@@ -59,6 +60,7 @@ impl Resources {
                 Some(
                     NodeFact::StartBlocked(_)
                         | NodeFact::Delayed(_)
+                        | NodeFact::Upgrading(_)
                         | NodeFact::BrokenScript(_)
                         | NodeFact::Unrepaired(_)
                 )
@@ -78,7 +80,13 @@ impl Resources {
         }
 
         let delayed = self.wait_reasons.iter().filter(|(id, _)| self.executor.is_delayed(id));
-        let delayed = delayed.chain(&self.check_responses).take(MAX_BLOCKED_GROUPS).map(|it| (false, it));
+        let (upgrading, starting): (Vec<_>, Vec<_>) =
+            self.check_responses.iter().partition(|(id, _)| self.executor.local_state(id) == LocalState::Started);
+        for (group, _) in upgrading.into_iter().filter_map(|(id, _)| state.model.resource(id)).take(MAX_BLOCKED_GROUPS)
+        {
+            values.insert(NodeFact::Upgrading(group.id.as_str()).name().into(), Some("yes".into()));
+        }
+        let delayed = delayed.chain(starting).take(MAX_BLOCKED_GROUPS).map(|it| (false, it));
         let broken = self.executor.script_errors().iter().take(MAX_BLOCKED_GROUPS).map(|it| (true, it));
         for (is_broken, (id, text)) in delayed.chain(broken) {
             if let Some((group, _)) = state.model.resource(id) {

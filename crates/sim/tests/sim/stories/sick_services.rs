@@ -67,6 +67,27 @@ fn one_restart_that_does_not_help_moves_the_group_until_the_failure_is_cleared()
     }
 }
 
+/// Harm: the status is healthy while an upgrade keeps the clients waiting for minutes.
+#[test]
+fn a_service_that_waits_for_its_package_is_shown_as_down() {
+    let mut cluster = checked_cluster(2, "web", |_| {});
+    cluster.run(ms(3000));
+    cluster.feed_input(A, Input::StartWaiting { resource: "web".into(), reason: Some("packages".into()) });
+    cluster.run(ms(2000));
+    assert_published(&cluster, A, "upgrading::10.0.0.50");
+    let status = cluster.status(B);
+    assert!(
+        status.groups[0].state != "started" && status.summary.contains("package upgrade on a"),
+        "{}",
+        status.summary
+    );
+
+    cluster.feed_input(A, Input::StartWaiting { resource: "web".into(), reason: None });
+    cluster.run(ms(1000));
+    cluster.assert_healthy();
+    assert_eq!(cluster.nodes_running("web"), [A]);
+}
+
 #[test]
 fn a_restart_that_helps_moves_nothing() {
     let mut cluster = checked_cluster(2, "web", |_| {});

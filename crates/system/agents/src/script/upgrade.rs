@@ -12,7 +12,7 @@ use nix::libc;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The files that apt, dpkg and rpm lock while they work. apt may stop a service in one run of dpkg, and start it in the next.
@@ -27,20 +27,22 @@ pub struct PackageManager {
     pub lock_files: Vec<PathBuf>,
     /// The time after which a stopped service counts as failed, although the package manager is still working.
     pub max_wait: Duration,
-    waiting_since: Arc<Mutex<BTreeMap<ResourceId, Instant>>>,
+    history: Arc<Mutex<BTreeMap<ResourceId, MonitorHistory>>>,
     /// The services that each check tests: the scripts and units before it in its group.
     tested_services: BTreeMap<ResourceId, Vec<ResourceSpec>>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct MonitorHistory {
+    /// The end of the last operation that did not find a failure.
+    passed_at: Option<Instant>,
+    waiting_since: Option<Instant>,
 }
 
 impl Default for PackageManager {
     fn default() -> PackageManager {
         let lock_files = LOCK_FILES.map(PathBuf::from).into();
-        PackageManager {
-            lock_files,
-            max_wait: MAX_WAIT,
-            waiting_since: Arc::default(),
-            tested_services: BTreeMap::new(),
-        }
+        PackageManager { lock_files, max_wait: MAX_WAIT, history: Arc::default(), tested_services: BTreeMap::new() }
     }
 }
 
@@ -58,7 +60,7 @@ impl PackageManager {
 
     /// Continues the waits of the `previous` configuration.
     pub(crate) fn with_waits_of(self, previous: &PackageManager) -> PackageManager {
-        PackageManager { waiting_since: previous.waiting_since.clone(), ..self }
+        PackageManager { history: previous.history.clone(), ..self }
     }
 
     fn is_working(&self) -> bool {
@@ -69,32 +71,38 @@ impl PackageManager {
         })
     }
 
+    fn history(&self) -> MutexGuard<'_, BTreeMap<ResourceId, MonitorHistory>> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns true if the last monitor of a resource was excused.
+    pub(crate) fn is_awaited_by(&self, id: &ResourceId) -> bool {
+        self.history().get(id).is_some_and(|history| history.waiting_since.is_some())
+    }
+
     /// Returns true if the failure that an operation has found is due to an upgrade. Must be called for every operation.
     pub(crate) async fn excuses(&self, scripts: &Scripts, request: &OpRequest, has_monitor_failed: bool) -> bool {
         let id = &request.resource.id;
-        let waits = || self.waiting_since.lock().unwrap_or_else(PoisonError::into_inner);
-        let since = waits().remove(id);
+        let old = self.history().get(id).copied().unwrap_or_default();
         let is_excused = has_monitor_failed
-            && since.is_none_or(|since| since.elapsed() < self.max_wait)
-            && Box::pin(self.is_being_upgraded(scripts, request, since.is_some())).await;
-        if is_excused {
-            if since.is_none() {
-                tracing::info!("{id} is down while packages are being installed; waiting for the package to start it");
-            }
-            waits().insert(id.clone(), since.unwrap_or_else(Instant::now));
-        }
+            && old.waiting_since.is_none_or(|since| since.elapsed() < self.max_wait)
+            && Box::pin(self.is_being_upgraded(scripts, request, old)).await;
+        let passed_at = if has_monitor_failed { old.passed_at } else { Some(Instant::now()) };
+        let waiting_since = is_excused.then(|| old.waiting_since.unwrap_or_else(Instant::now));
+        self.history().insert(id.clone(), MonitorHistory { passed_at, waiting_since });
         is_excused
     }
 
-    async fn is_being_upgraded(&self, scripts: &Scripts, request: &OpRequest, is_waiting: bool) -> bool {
-        let (resource, is_working) = (&*request.resource, self.is_working());
+    async fn is_being_upgraded(&self, scripts: &Scripts, request: &OpRequest, history: MonitorHistory) -> bool {
+        let (resource, is_working, is_waiting) =
+            (&*request.resource, self.is_working(), history.waiting_since.is_some());
+        // A service that has been restarted since its check last passed may respond only after the package manager has finished.
+        let warm_up = || history.passed_at.map_or(Duration::MAX, |at| at.elapsed()).min(resource.timeouts.start);
         let own = is_service(resource).then_some(resource);
         let tested = self.tested_services.get(&resource.id).into_iter().flatten();
         for service in own.into_iter().chain(tested).filter(|_| is_working || is_waiting) {
             let Some(snapshot) = query_unit(scripts, service, request.timeout).await else { continue };
-            // A service may respond only after the package manager has finished.
-            let is_warming_up =
-                resource.is_check() && snapshot.all().any(|unit| unit.has_started_within(resource.timeouts.start));
+            let is_warming_up = resource.is_check() && snapshot.all().any(|unit| unit.has_started_within(warm_up()));
             if is_warming_up || (is_working && is_stopped_on_request(&snapshot)) {
                 return true;
             }

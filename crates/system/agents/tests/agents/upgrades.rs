@@ -16,6 +16,11 @@ use std::time::Duration;
 
 const CRASHED: &str = "ActiveState=failed\nActiveExitTimestampMonotonic=9\nExecMainExitTimestampMonotonic=8";
 
+fn just_started() -> String {
+    let now = Duration::from(nix::time::ClockId::CLOCK_MONOTONIC.now().expect("a clock")).as_micros();
+    format!("ActiveState=active\nActiveEnterTimestampMonotonic={now}")
+}
+
 fn failing_check() -> OpRequest {
     check_request(OpAction::Monitor, &["false"])
 }
@@ -58,6 +63,7 @@ async fn a_stop_is_no_failure_only_while_the_package_manager_is_working() {
 
         let release = hold_lock(&site);
         assert!(passes(&agents, &monitor).await && passes(&agents, &failing_check()).await, "{name}");
+        assert!(agents.monitor_pause(&monitor.resource.id, Duration::MAX) < Duration::from_secs(1), "{name}");
         assert!(!passes(&agents, &unit_request(OpAction::Probe, name)).await, "{name}");
         release();
         assert!(!passes(&agents, &monitor).await && !passes(&agents, &failing_check()).await, "{name}");
@@ -73,7 +79,9 @@ async fn neither_a_failure_nor_an_endless_upgrade_is_excused() {
     let _release = hold_lock(&site);
     set_state(&site, "db.service", CRASHED);
     assert!(!passes(&agents, &monitor).await);
-    set_state(&site, "db.service", "ActiveState=active");
+    set_state(&site, "db.service", &just_started());
+    // The last operation of the check that has succeeded is later than the start of the service.
+    assert!(passes(&agents, &check_request(OpAction::Stop, &["false"])).await);
     assert!(!passes(&agents, &failing_check()).await);
 
     set_state(&site, "db.service", "ActiveState=inactive");
@@ -90,8 +98,7 @@ async fn a_check_waits_for_an_upgraded_service_to_respond() {
     assert!(passes(&agents, &failing_check()).await);
     release();
 
-    let now = Duration::from(nix::time::ClockId::CLOCK_MONOTONIC.now().expect("a clock")).as_micros();
-    set_state(&site, "db.service", &format!("ActiveState=active\nActiveEnterTimestampMonotonic={now}"));
+    set_state(&site, "db.service", &just_started());
     let check = |start_timeout| {
         let mut check = failing_check();
         std::sync::Arc::make_mut(&mut check.resource).timeouts.start = start_timeout;

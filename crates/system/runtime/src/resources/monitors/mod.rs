@@ -147,6 +147,7 @@ impl Monitors {
         };
 
         let Some(period) = action.period(spec) else { return false };
+        let period = self.schedule().agents.monitor_pause(&spec.id, period);
         let due_at = self.next_check_at(spec, period);
         let timeout = spec.timeouts.monitor;
         let mut request = OpRequest { action, timeout, lifetime: None, not_after: None, ..finished.clone() };
@@ -228,6 +229,7 @@ impl Monitors {
     /// Handles the result of a check: reports a change to the core loop, or schedules the next check.
     fn on_result(&self, id: &ResourceId, result: OpResult) {
         let mut schedule = self.schedule();
+        let longest_pause = schedule.agents.monitor_pause(id, Duration::MAX);
         // Ignore a result that belongs to an earlier monitor of this resource.
         let Some(monitor) = schedule.monitors.get_mut(id).filter(|monitor| monitor.request.id == result.id) else {
             return;
@@ -248,7 +250,8 @@ impl Monitors {
 
         let Some(period) = monitor.request.action.period(spec) else { return };
         let now = Instant::now();
-        monitor.due_at = if spec.address().is_some() { self.next_check_at(spec, period) } else { now + period };
+        monitor.due_at =
+            if spec.address().is_some() { self.next_check_at(spec, period) } else { now + period.min(longest_pause) };
         let due = monitor.due_at;
         self.enqueue_check(&mut schedule, due, id);
     }
