@@ -10,7 +10,7 @@ use hearth_cib::{ClusterState, Entry, MemberState, Override, Report, ReportKind}
 use hearth_model::graph::NodeCheck;
 use hearth_scheduler::reason::render_reason;
 use hearth_types::output::{shorten_text, summarize_failure};
-use hearth_types::{AssignmentId, GroupId, GroupSpec, NodeName, OpAction, ResourceId, Timestamp};
+use hearth_types::{AssignmentId, GroupId, GroupSpec, NodeFact, NodeName, OpAction, ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -95,6 +95,10 @@ impl Outages {
                 self.changed.extend(
                     changes.iter().filter(|change| change.owner == set).map(|change| change.name.as_str().into()),
                 );
+                self.changed.extend(changes.iter().filter_map(|change| match NodeFact::parse(&change.name)? {
+                    NodeFact::Upgrading(group) => Some(group.into()),
+                    _ => None,
+                }));
                 let provided = addressing.providers.keys().filter_map(|id| Some(&state.model.resource(id)?.0.id));
                 self.changed.extend(provided.chain(addressing.probes.values()).cloned());
             }
@@ -280,6 +284,8 @@ fn diagnose(
             return (IncidentKind::Fault, fault, detection);
         } else if let Some(reason) = decision {
             (IncidentKind::Decision, OutageCause::Stated(reason))
+        } else if state.fact(node, NodeFact::Upgrading(group.id.as_str())).is_some() {
+            (IncidentKind::Planned, OutageCause::PackageUpgrade(name))
         } else if state.versions.verification.is_some() {
             (IncidentKind::Unknown, OutageCause::Reconfigured)
         } else if !cluster.has_quorum() {
