@@ -11,7 +11,7 @@ const EVENT_SOURCE_PATHS: [&str; 2] = ["crates/core/controller/src", "crates/set
 
 /// String literals that look like event names, but are alerts, node states, attribute values or serde options.
 const NOT_EVENTS: &str = "kebab-case local-settings node-back split-healed fence-device-stale resource-failed never-seen one-way drained \
-     group-down group-up group-unreachable group-reachable failover-at-risk failover-ready link-down fence-turn hearth-outages";
+     group-down group-up group-unreachable group-reachable files-differ files-equal failover-at-risk failover-ready link-down fence-turn hearth-outages";
 
 /// The variants of `Severity` with their headings, most severe first.
 const SEVERITIES: [(&str, &str); 4] =

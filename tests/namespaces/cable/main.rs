@@ -72,6 +72,7 @@ mod review;
 mod secrets;
 mod serial;
 mod setup;
+mod shared_files;
 mod short;
 mod silent;
 mod slots;

@@ -120,6 +120,23 @@ fn setup_checks_a_page_only_if_the_virtual_ip_would_serve_it() {
     }
 }
 
+#[test]
+#[ignore = "needs root: ./run test"]
+fn setup_shares_a_configuration_directory_only_if_it_is_equal() {
+    let testbed = Testbed::new_pair(ConfigFiles::default(), ECHO_PORT);
+    skip_file_checks(&testbed);
+    for name in ["a", "b"] {
+        let script = format!(
+            "mkdir /run/upper /run/work; mount -t overlay -o lowerdir=/etc,upperdir=/run/upper,workdir=/run/work overlay /etc
+            cd /etc; rm -rf caddy traefik; mkdir caddy traefik; echo same >caddy/main; touch traefik/{name}"
+        );
+        run_on(&testbed, name, &script);
+    }
+    let text = propose_setup(&testbed, &["--service=caddy", "--service=traefik"]);
+    assert!(text.contains(" traefik files::/etc/caddy\n"), "{text}");
+    assert!(text.contains("/etc/traefik/a exists only on a; /etc/traefik/b exists only on b"), "{text}");
+}
+
 /// Makes `hearth check` succeed on both hosts, so that this machine does not need the services that a test names.
 fn skip_file_checks(testbed: &Testbed) {
     for name in ["a", "b"] {

@@ -201,6 +201,14 @@ pub enum FileOperation {
     OwnsPort(String, u16),
     /// Runs the network check or test of this group that has this name. Answered by [`FileResult::CheckPassed`].
     RunCheck(String, String),
+    /// Lists the groups that have `files::`, and that the node may run. Answered by [`FileResult::Groups`].
+    SharingGroups,
+    /// Repeats the node's comparisons of shared files. Answered by [`FileResult::CheckPassed`], with false if a result has changed.
+    RefreshFiles,
+    /// Compares or copies the shared files of this group. Answered by [`FileResult::Shared`].
+    Shared(String, crate::SharedOperation),
+    /// Makes this running resource read its files again. Answered by [`FileResult::Reloaded`]. Members of `haclient` may send it too.
+    ReloadService(String),
 }
 
 /// One step of a key rotation. Each must be complete on all nodes before the next begins (R-WIRE-3).
@@ -257,6 +265,12 @@ pub enum FileResult {
     OwnsPort(bool),
     /// Whether the check has passed.
     CheckPassed(bool),
+    /// The ids of groups.
+    Groups(Vec<String>),
+    /// The result of an operation on shared files.
+    Shared(crate::SharedResult),
+    /// True if the service was reloaded, and false if it has no such action.
+    Reloaded(bool),
     /// The keys of the node.
     Keys {
         /// The key numbers in authkeys.

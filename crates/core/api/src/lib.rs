@@ -15,6 +15,7 @@ mod finding;
 mod readiness;
 mod reply;
 mod request;
+mod shared_files;
 mod status;
 
 pub use balance::*;
@@ -25,4 +26,5 @@ pub use hearth_types::NodeFact;
 pub use readiness::{GroupReadiness, ReadinessTest, TestResult, node_facts};
 pub use reply::*;
 pub use request::*;
+pub use shared_files::*;
 pub use status::*;

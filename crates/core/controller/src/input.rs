@@ -286,6 +286,8 @@ pub enum Input {
         /// The latest response, or `None` if the wait has ended.
         reason: Option<String>,
     },
+    /// The driver has changed shared files, or has reloaded a service, as the text describes.
+    FilesChanged(String),
     /// A call of [`Output::Notify`] has failed.
     HookFailed {
         /// The path of the hook program.

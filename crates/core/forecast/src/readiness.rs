@@ -37,10 +37,17 @@ pub(crate) fn failing_device<'a>(state: &'a ClusterState, fencer: &NodeName, tar
 /// never while the group may be serving no client, because the move may end that outage.
 pub fn move_objection(state: &ClusterState, group: &GroupSpec, owner: &NodeName, node: &NodeName) -> Option<Risk> {
     let id = group.id.as_str();
-    let reason = state.fact(node, NodeFact::Unready(id))?;
+    let unready = state
+        .fact(node, NodeFact::Unready(id))
+        .map(|reason| Risk::Unready { node: node.clone(), reason: reason.into() });
+    let risk = unready.or_else(|| state.fact(node, NodeFact::OlderFiles(id)).and(files_risk(state, group, node)))?;
     let is_served = state.overrides.enabled_members(group).iter().all(|member| state.is_started(&member.id, owner))
         && state.node_order.iter().all(|other| state.fact(other, NodeFact::Unreachable(id)).is_none());
-    is_served.then(|| Risk::Unready { node: node.clone(), reason: reason.into() })
+    is_served.then_some(risk)
+}
+
+fn files_risk(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> Option<Risk> {
+    Some(Risk::FilesDiffer { node: node.clone(), reason: state.differing_files(node, group)?.into() })
 }
 
 /// Returns why a group might not start on a node, although the planner would try.
@@ -62,5 +69,7 @@ pub fn readiness_risk(state: &ClusterState, group: &GroupSpec, node: &NodeName) 
     });
     // Clones have no readiness tests.
     let is_untested = || group.clone_role().is_none() && state.fact(node, NodeFact::Untested).is_some();
-    failed_start.or_else(|| is_untested().then(|| Risk::Untested { node: node.clone() }))
+    failed_start
+        .or_else(|| files_risk(state, group, node))
+        .or_else(|| is_untested().then(|| Risk::Untested { node: node.clone() }))
 }

@@ -51,6 +51,8 @@ pub enum Risk {
     NoReserve { node: NodeName },
     /// A readiness test is failing on a node.
     Unready { node: NodeName, reason: String },
+    /// The shared files of a node differ from those of the owner.
+    FilesDiffer { node: NodeName, reason: String },
     /// A node has joined, and has not finished its first readiness tests.
     Untested { node: NodeName },
     /// The last start of a resource on a node has failed. The failure has expired, so the node would try again.
@@ -98,6 +100,7 @@ impl Risk {
                 | Risk::FewerPings { .. }
                 | Risk::LastResort { .. }
                 | Risk::Unready { .. }
+                | Risk::FilesDiffer { .. }
                 | Risk::Untested { .. }
                 | Risk::LastStartFailed { .. }
         )
@@ -130,7 +133,9 @@ impl Risk {
             Risk::NoReserve { node } => {
                 format!("the state disk of {node} is full, and its file system allows no reserve")
             }
-            Risk::Unready { node, reason } => format!("{node} is not ready ({reason})"),
+            Risk::Unready { node, reason } | Risk::FilesDiffer { node, reason } => {
+                format!("{node} is not ready ({reason})")
+            }
             Risk::Untested { node } => format!("{node} has not finished its readiness tests"),
             Risk::LastStartFailed { node, resource, reason } => {
                 let reason = if reason.is_empty() { String::new() } else { format!(" ({reason})") };
@@ -176,6 +181,7 @@ impl Risk {
             Risk::Isolated { node } => format!("Check the cable and the switch port of {node}."),
             Risk::NoReserve { node } => format!("Free space on the state disk of {node}."),
             Risk::Unready { .. } => "Fix the cause; `hearth drill --dry-run` repeats the tests.".into(),
+            Risk::FilesDiffer { .. } => "Run `hearth sync` on the node whose files are right.".into(),
             Risk::Untested { node } => format!("If this lasts, check whether a file system is hanging on {node}."),
             Risk::LastStartFailed { resource, .. } => {
                 format!("Fix the cause, then run `hearth clear {word}`.", word = quote(resource))

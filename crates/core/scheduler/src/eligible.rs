@@ -245,7 +245,8 @@ impl<'a> Eligibility<'a> {
             reachable_pings: reachable_ping_count(state, node),
             may_serve: !self.is_unrepaired || groups().all(may_serve),
             is_ready: is_owner
-                || groups().all(|group| state.failed_test(node, group).is_none())
+                || groups()
+                    .all(|group| state.failed_test(node, group).or(state.differing_files(node, group)).is_none())
                 || matching_requests().any(|request| request.to.is_some()),
             data_return: newest_request(PlacementKind::DataReturn),
             operator_move: newest_request(PlacementKind::Move),

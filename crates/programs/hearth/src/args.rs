@@ -134,6 +134,8 @@ pub(crate) enum Command {
     Check(crate::check::CheckOptions),
     /// Show the plan for this node's files, and install them everywhere
     Apply(crate::apply::ApplyOptions),
+    /// Show how the files of a service differ, and copy those of this node to the others
+    Sync(crate::sync::SyncOptions),
     /// Return all nodes to an earlier version of the configuration
     Rollback(crate::apply::RollbackOptions),
     /// List the versions of the configuration, or show what one of them changed
@@ -162,7 +164,7 @@ pub(crate) enum Command {
     /// Send a test alert
     #[command(subcommand)]
     Alert(crate::commands::AlertCommand),
-    /// Stop, start or restart a resource, group or clone without editing a file
+    /// Stop, start, restart or reload a resource, group or clone
     #[command(subcommand)]
     Resource(crate::commands::ResourceCommand),
     /// Drain, restore, add or remove a node, or confirm that it is off
@@ -188,6 +190,9 @@ pub(crate) enum Command {
     /// The helper that `hearth setup` runs on each node
     #[command(hide = true)]
     ProbePaths { token: String, sender: String, targets: Vec<String> },
+    /// The helper with which `hearth setup` compares files
+    #[command(hide = true)]
+    ListFiles { paths: Vec<String> },
     /// Create a cluster from machines on which Hearth is installed, using ssh
     Setup(crate::setup::SetupOptions),
     /// Move this node's groups away and shut down hearthd; with --all, stop the whole cluster
@@ -231,7 +236,7 @@ pub(crate) const EVERYDAY_COMMANDS: &[&str] =
 /// All other commands, by task.
 pub(crate) const COMMANDS_BY_TASK: &[(&str, &[&str])] = &[
     ("Observe", &["list", "owns", "monitor", "web", "alert", "report", "replay"]),
-    ("Operate", &["resource", "stop", "fence", "lvs"]),
+    ("Operate", &["resource", "sync", "stop", "fence", "lvs"]),
     ("Configure", &["history", "rollback", "reload", "key", "agents", "configure", "simulate"]),
     ("Set up", &["setup", "disk", "realserver", "demo", "man", "completions"]),
     ("Migrate", &["import", "migrate"]),

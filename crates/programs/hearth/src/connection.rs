@@ -2,7 +2,7 @@
 
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
-use hearth_api::{Reply, Request, Status};
+use hearth_api::{FileOperation, FileResult, Reply, Request, Status};
 use hearth_display::{clock, sanitize, sanitize_lines};
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -178,6 +178,23 @@ pub(crate) fn next_status(watch: &mut Connection, is_interactive: bool) -> Resul
 /// without a reply.
 pub(crate) fn query(path: &Path, request: &Request, timeout: Duration) -> Result<Reply, CliError> {
     Connection::open(path, request)?.next_reply(Some(timeout))?.ok_or_else(|| closed_error(path))
+}
+
+/// Runs a file operation on `node`. The outer error means that the request to the local daemon failed. The inner
+/// error is the failure that `node` reported.
+pub(crate) fn run_on_node(
+    socket: &Path,
+    node: &str,
+    operation: FileOperation,
+    timeout: Duration,
+) -> Result<Result<FileResult, String>, CliError> {
+    match query(socket, &Request::Files { node: node.to_owned(), operation: Box::new(operation) }, timeout)? {
+        Reply::Files { result } => Ok(match *result {
+            FileResult::Failed(reason) => Err(reason),
+            result => Ok(result),
+        }),
+        other => Err(reply_error(&other)),
+    }
 }
 
 /// Returns the error for a connection that the daemon has closed.

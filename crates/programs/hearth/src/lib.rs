@@ -48,6 +48,7 @@ mod setup;
 mod simulate;
 mod status;
 mod suggestions;
+mod sync;
 mod tar;
 mod timeline;
 mod web;
@@ -214,6 +215,7 @@ fn dispatch_command(command: Command, socket: &Path) -> Result<Exit, CliError> {
         Command::Agents(options) => catalog::run(&options, &style),
         Command::Check(options) => check::run(&options, &style),
         Command::Apply(options) => apply::apply_config(socket, &options),
+        Command::Sync(options) => sync::run(socket, &options),
         Command::Rollback(options) => apply::roll_back_config(socket, &options),
         Command::History(options) => apply::show_history(socket, &options, &style),
         Command::Key(command) => apply::rotate_key(socket, &command),
@@ -235,6 +237,7 @@ fn dispatch_command(command: Command, socket: &Path) -> Result<Exit, CliError> {
         Command::Migrate(options) => migrate::run(&options),
         Command::MigrateNode => migrate::serve_requests(socket),
         Command::ProbePaths { token, sender, targets } => setup::paths::exchange_probes(&token, &sender, &targets),
+        Command::ListFiles { paths } => setup::shared_files::print_listing(&paths),
         Command::Setup(options) => setup::run(&options),
         Command::Stop(options) => commands::stop_daemon(socket, &options),
         Command::Demo(options) => demo::run(&options, &style),

@@ -66,7 +66,7 @@ pub use edit::{NodeListChange, NodeListError, with_local_ucast_lines};
 pub use failure::failure_policy;
 pub use haresources::{
     AgentParameterInfo, Handling, KEYWORDS, REPLACED_AGENTS, ReplacedAgent, has_virtual_mac_script, is_built_in,
-    is_site_script,
+    is_plain_path, is_site_script, paths_of,
 };
 pub use interface_names::InterfaceNames;
 pub use node_lines::{HaCfChange, differing_directives};

@@ -13,6 +13,10 @@ pub enum NodeFact<'a> {
     PathFails(&'a str),
     /// A check of this group fails from this node, although it passes on the owner. The value is the reason.
     Unreachable(&'a str),
+    /// The node lacks a shared file of this group, or has an older one than the owner. The value lists the differences.
+    OlderFiles(&'a str),
+    /// The shared files of this group have any other difference, or cannot be compared. The value is the reason.
+    OtherFiles(&'a str),
     /// A restart on this node has not made this check pass again. The value is `yes`.
     Unrepaired(&'a str),
     /// The node has joined, and has not finished its first round of readiness tests.
@@ -80,6 +84,8 @@ impl<'a> NodeFact<'a> {
             Some(("unready", group)) => NodeFact::Unready(group),
             Some(("path-fails", group)) => NodeFact::PathFails(group),
             Some(("unreachable", group)) => NodeFact::Unreachable(group),
+            Some(("older-files", group)) => NodeFact::OlderFiles(group),
+            Some(("other-files", group)) => NodeFact::OtherFiles(group),
             Some(("unrepaired", check)) => NodeFact::Unrepaired(check),
             Some(("start-failed", resource)) => NodeFact::StartFailed(resource),
             Some(("start-blocked", group)) => NodeFact::StartBlocked(group),
@@ -95,7 +101,16 @@ impl<'a> NodeFact<'a> {
 
     /// Returns the group that might not start on the node, if the fact is a failed readiness test.
     pub fn unready_group(self) -> Option<&'a str> {
-        if let NodeFact::Unready(group) | NodeFact::PathFails(group) = self { Some(group) } else { None }
+        if let NodeFact::Unready(group) | NodeFact::PathFails(group) = self {
+            Some(group)
+        } else {
+            self.differing_group()
+        }
+    }
+
+    /// Returns the group whose shared files differ on the node, if the fact is such a difference.
+    pub fn differing_group(self) -> Option<&'a str> {
+        if let NodeFact::OlderFiles(group) | NodeFact::OtherFiles(group) = self { Some(group) } else { None }
     }
 
     /// Returns the name of the attribute.
@@ -104,6 +119,8 @@ impl<'a> NodeFact<'a> {
             NodeFact::Unready(group) => format!("unready::{group}"),
             NodeFact::PathFails(group) => format!("path-fails::{group}"),
             NodeFact::Unreachable(group) => format!("unreachable::{group}"),
+            NodeFact::OlderFiles(group) => format!("older-files::{group}"),
+            NodeFact::OtherFiles(group) => format!("other-files::{group}"),
             NodeFact::Unrepaired(check) => format!("unrepaired::{check}"),
             NodeFact::StartFailed(resource) => format!("start-failed::{resource}"),
             NodeFact::StartBlocked(group) => format!("start-blocked::{group}"),
@@ -128,7 +145,7 @@ mod tests {
         let stored = "unready::a::b readiness-unknown start-failed::db start-blocked::web delayed::web broken-script::web \
             cannot-fence cannot-lock-disk no-carrier link-settling quarantines local-settings reloading fence-turn \
             assigned::2001:db8::1 probe::8080 anycast::192.0.2.1 unusable-files no-reserve disabled-at-boot \
-            path-fails::web unreachable::web upgrading::web unrepaired::check::web:80";
+            path-fails::web unreachable::web upgrading::web older-files::web other-files::web unrepaired::check::web:80";
         for name in stored.split(' ') {
             assert_eq!(NodeFact::parse(name).map(NodeFact::name).as_deref(), Some(name));
         }

@@ -25,6 +25,10 @@ pub enum TestFault {
     Path,
     /// The way to the running service, which clients may have to take too.
     Service,
+    /// The node's shared files, of which one is missing or older than the owner's.
+    OlderFiles,
+    /// The shared files of the node or of the owner.
+    OtherFiles,
 }
 
 impl TestFault {
@@ -34,6 +38,8 @@ impl TestFault {
             TestFault::Node => NodeFact::Unready(group),
             TestFault::Path => NodeFact::PathFails(group),
             TestFault::Service => NodeFact::Unreachable(group),
+            TestFault::OlderFiles => NodeFact::OlderFiles(group),
+            TestFault::OtherFiles => NodeFact::OtherFiles(group),
         }
     }
 }

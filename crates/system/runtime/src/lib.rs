@@ -47,6 +47,10 @@ pub use admin::versions::edit::{config_files, with_files};
 pub use admin::versions::referenced::decode_contents;
 pub use config::fallback::load_start_config;
 pub use config::files;
+/// The comparison of the files that `files::` names.
+pub mod shared_files {
+    pub use crate::admin::deploy::shared::scan::{Listing, Scanner, find_differences, summarize_differences};
+}
 pub use config::setup::{DaemonError, Directories, StartConfig, load_config};
 pub use daemon::{INHERITED_ATTRIBUTES_FILE, exit, run, supervise};
 pub use fencing::devices::preview_fencing as foreseen_fences;

@@ -11,6 +11,7 @@ mod fenced;
 mod keepalived;
 mod moves;
 mod pacemaker;
+mod shared_files;
 
 pub use keepalived::KEEPALIVED;
 use keepalived::KEEPALIVED_DEFAULTS;

@@ -143,6 +143,8 @@ pub enum FindingKind {
     ProviderSilent { ip: IpAddr, node: String, error: String, is_owner: bool },
     /// A check of a running group fails from another node, although it passes on the owner.
     ServiceUnreachable { id: String, group: String, owner: String, observer: String, reason: String },
+    /// The shared files of a group differ between its owner and another node.
+    FilesDiffer { id: String, group: String, node: String, reason: String },
     /// The owner cannot open the port that a load balancer probes.
     ProbePortClosed { port: u16, node: String, error: String },
     /// The nodes that serve an anycast address, and one that has withdrawn it, with the reason.
@@ -277,7 +279,7 @@ impl Finding {
             Kind::Incompatible { .. } | Kind::Unclean { .. } | Kind::Offline { .. } | Kind::Election => Section::Risk,
             Kind::Quarantined { .. } | Kind::CheckFailing { .. } | Kind::BrokenScript { .. } => Section::Risk,
             Kind::FailoverAtRisk { .. } | Kind::LinksDown { .. } | Kind::PastFailures { .. } => Section::Risk,
-            Kind::UnchosenWait { .. } => Section::Risk,
+            Kind::UnchosenWait { .. } | Kind::FilesDiffer { .. } => Section::Risk,
             Kind::SplitHealed { .. } | Kind::DisabledAtBoot { .. } | Kind::SettingsDiffer { .. } => Section::Note,
             Kind::ResourcesDiffer { .. } | Kind::ResourcesNotRunning { .. } | Kind::Note(_) => Section::Note,
             Kind::UnusableFiles { effect: UnusableFiles::Fallback, .. } => Section::Note,

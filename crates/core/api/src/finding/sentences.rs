@@ -146,6 +146,10 @@ fn describe_risk(kind: &FindingKind) -> Option<String> {
         CheckFailing { group, check, node, output } => {
             format!("The check {check} of {group} is failing on {node} ({}).", summarize_failure(output))
         }
+        FilesDiffer { group, node, reason, .. } => format!(
+            "{node} is not ready, because the files of {group} differ: {reason}. Run `hearth sync {}` on the node whose files are right.",
+            quote(group)
+        ),
         BrokenScript { reason } => format!("{reason}. Repair the script."),
         FailoverAtRisk { group, loss, without_backup: None, .. } => loss.describe_for_group(group),
         FailoverAtRisk { loss, without_backup: Some(groups), .. } => format!(

@@ -145,6 +145,13 @@ fn report_batch(cx: &mut Context<'_>, outages: &Outages, entries: &[Entry]) {
 
 fn report_readiness(cx: &mut Context<'_>, node: &NodeName, changes: &[AttributeChange]) {
     for AttributeChange { name, value, .. } in changes {
+        if let (Some(NodeFact::Upgrading(group)), Some(_)) = (NodeFact::parse(name), value) {
+            let text = format!(
+                "A package upgrade on {node} has stopped a service of {}.",
+                cx.cluster.config().group_label(&group.into())
+            );
+            cx.note(Severity::Warning, "package-upgrade", node.clone(), text);
+        }
         let Some(group) = NodeFact::parse(name).and_then(NodeFact::unready_group) else { continue };
         let group = GroupId::from(group);
         let label = cx.cluster.config().group_label(&group);

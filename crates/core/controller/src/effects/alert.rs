@@ -97,6 +97,8 @@ pub enum Condition {
     GroupDown(GroupId),
     /// A check of this group fails from another node, although it passes on the owner.
     Unreachable(GroupId),
+    /// The shared files of this group differ between its owner and another node.
+    FilesDiffer(GroupId),
     /// The failover forecast shows a risk that was caused by a fault or by an operator's command.
     AtRisk,
     /// The heartbeat path of this name passes no heartbeats from a node that is online.
@@ -138,6 +140,8 @@ impl Alert {
                 (Condition::GroupDown(_), false) => "group-up",
                 (Condition::Unreachable(_), true) => "group-unreachable",
                 (Condition::Unreachable(_), false) => "group-reachable",
+                (Condition::FilesDiffer(_), true) => "files-differ",
+                (Condition::FilesDiffer(_), false) => "files-equal",
                 (Condition::AtRisk, true) => "failover-at-risk",
                 (Condition::AtRisk, false) => "failover-ready",
                 (Condition::LinkDown(_), true) => "link-down",

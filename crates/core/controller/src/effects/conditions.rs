@@ -10,6 +10,8 @@ use std::time::Duration;
 /// How long a condition must last before it is reported. All conditions hold briefly during a failover or the start of
 /// a cluster.
 const CONFIRM_AFTER: Duration = Duration::from_secs(10);
+/// How long shared files must differ before that is reported. Configuration management reaches the nodes one after the other.
+const CONFIRM_FILES_AFTER: Duration = Duration::from_secs(300);
 
 /// The result of a review of the findings.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -119,8 +121,10 @@ impl ConditionTracker {
                     let since = *observed.since.get_or_insert(now);
                     (observed.receding_since, observed.may_expire) = (None, is_confirmed);
                     observed.suspected_since = observed.suspected_since.or(Some(now)).filter(|_| is_suspected);
+                    let delay =
+                        if let Condition::FilesDiffer(_) = condition { CONFIRM_FILES_AFTER } else { CONFIRM_AFTER };
                     observed.is_confirmed |=
-                        is_confirmed || now.since(observed.suspected_since.unwrap_or(since)) >= CONFIRM_AFTER;
+                        is_confirmed || now.since(observed.suspected_since.unwrap_or(since)) >= delay;
                     if observed.is_confirmed && is_sender && !std::mem::replace(&mut observed.is_alert_sent, true) {
                         send(true, text);
                     }

@@ -240,6 +240,9 @@ impl Node {
             }
             Input::CheckResult { name, result } => self.handle_check_result(now, &name, result),
             Input::HookFailed { program, text } => report_hook_failure(context!(self, now), &program, text),
+            Input::FilesChanged(text) => {
+                _ = fx.events.note(now, crate::Severity::Info, "files-changed", cluster.local(), text)
+            }
             Input::Reviewed(report) => self.handle_review(now, report),
             Input::OutageHistory(history) => self.outages.load(history, cluster, now),
             Input::Host(facts) => {

@@ -41,7 +41,7 @@ impl ReportContext<'_> {
         states.extend(link_states(&status, &findings));
         let tracker = &self.fx.alerts.conditions;
         let tracked = BTreeSet::from_iter(tracker.conditions());
-        states.extend(reachability_states(&status, &findings, &tracked));
+        states.extend(backup_states(&status, &findings, &tracked));
         states.retain(|(condition, state)| !state.is_clear() || tracked.contains(condition));
 
         let placements = plan.placements.into_iter().zip(&status.groups).filter(|_| !self.cluster.rules().is_empty());
@@ -154,22 +154,30 @@ fn risk_state(status: &Status, findings: &[Finding]) -> Option<ConditionState> {
     })
 }
 
-/// Returns the state of each group that another node cannot reach, or could not before. Without a backup node, nothing is known.
-fn reachability_states(
+/// Returns the state of each condition that a backup node reports for a group, or has reported. Without such a node, nothing is known.
+fn backup_states(
     status: &Status,
     findings: &[Finding],
     tracked: &BTreeSet<&Condition>,
 ) -> BTreeMap<Condition, ConditionState> {
     let recovered = tracked.iter().filter_map(|condition| {
-        let Condition::Unreachable(id) = condition else { return None };
+        let (Condition::Unreachable(id) | Condition::FilesDiffer(id)) = condition else { return None };
         let group = status.groups.iter().find(|group| group.id == id.as_str() && group.state == RunState::Started)?;
         group.standbys.as_ref()?.first()?;
-        let text = format!("{} is reachable from the other nodes again.", group.label());
+        let text = match condition {
+            Condition::Unreachable(_) => format!("{} is reachable from the other nodes again.", group.label()),
+            _ if status.nodes.iter().any(|node| !node.online && !node.witness) => return None,
+            _ => format!("The files of {} are equal on all nodes again.", group.label()),
+        };
         Some(((*condition).clone(), ConditionState::Receding(text)))
     });
     let holding = findings.iter().filter_map(|finding| {
-        let FindingKind::ServiceUnreachable { id, .. } = &finding.kind else { return None };
-        Some((Condition::Unreachable(id.as_str().into()), ConditionState::Holds(finding.kind.to_string())))
+        let condition = match &finding.kind {
+            FindingKind::ServiceUnreachable { id, .. } => Condition::Unreachable(id.as_str().into()),
+            FindingKind::FilesDiffer { id, .. } => Condition::FilesDiffer(id.as_str().into()),
+            _ => return None,
+        };
+        Some((condition, ConditionState::Holds(finding.kind.to_string())))
     });
     recovered.chain(holding).collect()
 }

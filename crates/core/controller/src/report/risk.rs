@@ -40,6 +40,7 @@ impl ReportContext<'_> {
         let broken = state.model.groups.iter().find_map(|group| describe_broken_script(cluster, &group.id));
         list.add(Degraded, broken.map(|reason| FindingKind::BrokenScript { reason }));
         add_forecast_risks(list, state, status, forecast, is_down);
+        differing_files(status).for_each(|kind| list.add(Degraded, Some(kind)));
         list.add(Degraded, dead_links(status));
         let total =
             (status.failures.len() > 1).then(|| status.failures.iter().map(|failure| u64::from(failure.count)).sum());
@@ -128,7 +129,11 @@ impl ReportContext<'_> {
 /// Adds the first group that a fault or a command has left without protection. If that is a command, also adds the first fault.
 fn add_forecast_risks(list: &mut Findings, state: &ClusterState, status: &Status, forecast: &Forecast, is_down: bool) {
     // Maintenance has its own finding.
-    let risks = || forecast.risks().filter(|(.., risk)| !risk.is_due_to_config() && **risk != Risk::Unmanaged);
+    let risks = || {
+        forecast.risks().filter(|(.., risk)| {
+            !risk.is_due_to_config() && !matches!(risk, Risk::Unmanaged | Risk::FilesDiffer { .. })
+        })
+    };
     let has_command = !status.maintenance.is_empty() || status.nodes.iter().any(|node| node.standby || node.shut_down);
     let is_planned = |risk: &Risk| {
         risk.is_planned() || (has_command && matches!(risk, Risk::Constraints | Risk::NoQuorum | Risk::Unscored { .. }))
@@ -162,6 +167,20 @@ fn add_forecast_risks(list: &mut Findings, state: &ClusterState, status: &Status
             FindingKind::FailoverAtRisk { group, loss, without_backup, drained },
         );
     }
+}
+
+/// Returns a finding for each group whose shared files differ on an online node other than its owner.
+fn differing_files(status: &Status) -> impl Iterator<Item = FindingKind> {
+    let online = status.nodes.iter().filter(|node| node.online);
+    let facts =
+        online.flat_map(|node| status.node_facts(&node.name).map(move |(fact, reason)| (&node.name, fact, reason)));
+    let by_group = facts.filter_map(|(node, fact, reason)| {
+        let id = fact.differing_group()?;
+        let group =
+            status.groups.iter().find(|group| group.id == id && group.node.as_ref() != Some(node))?.label().into();
+        Some((id, FindingKind::FilesDiffer { id: id.into(), group, node: node.clone(), reason: reason.into() }))
+    });
+    std::collections::BTreeMap::from_iter(by_group).into_values()
 }
 
 /// Returns the finding about links that are down while both of their nodes are online.

@@ -77,10 +77,8 @@ impl Resources {
         let shorten = |reason: &str| Some(shorten_text(reason, MAX_REASON_CHARS));
 
         let stored = state.attributes.transient_names(local).filter(|name| {
-            matches!(
-                NodeFact::parse(name),
-                Some(NodeFact::Unready(_) | NodeFact::PathFails(_) | NodeFact::Unreachable(_))
-            )
+            NodeFact::parse(name)
+                .is_some_and(|fact| fact.unready_group().is_some() || matches!(fact, NodeFact::Unreachable(_)))
         });
         let mut tests: BTreeMap<String, Option<String>> = stored.map(|name| (name.to_owned(), None)).collect();
         let failed = readiness.failed_tests.iter().take(MAX_ATTRIBUTES_PER_KIND);

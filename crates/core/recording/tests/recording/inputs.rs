@@ -11,7 +11,7 @@ use hearth_wire::{Message, PacketErrorKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const LAST_CHECKED_KIND: usize = 55;
+const LAST_CHECKED_KIND: usize = 56;
 
 /// Returns the index of an input's kind in [`sample_inputs`]. A new kind must be added to both.
 fn kind_index(input: &Input) -> usize {
@@ -71,6 +71,7 @@ fn kind_index(input: &Input) -> usize {
         Input::ProbedByPeer => 52,
         Input::OutageHistory(_) => 53,
         Input::Host(_) => 54,
+        Input::FilesChanged(..) => 55,
     }
 }
 
@@ -195,7 +196,7 @@ fn device_kinds(text: String, request_number: u64, flag: bool) -> Vec<Input> {
 }
 
 /// The inputs of `hearth apply`, checks and hooks, which follow those of [`device_kinds`].
-fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 18] {
+fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 19] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
         Input::Installed { config: Box::new(config), precedence: hearth_controller::ReloadPrecedence::Over(number) },
@@ -229,6 +230,7 @@ fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input;
             serde_json::from_str(r#"{"seen_ms":9,"groups":{"web":{"since_ms":1,"outages":[]}}}"#).unwrap(),
         ),
         Input::Host(hearth_controller::HostFacts { is_disabled_at_boot: true, ..Default::default() }),
+        Input::FilesChanged("one file".into()),
     ]
 }
 

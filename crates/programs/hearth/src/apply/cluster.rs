@@ -1,6 +1,6 @@
 //! Accesses the configuration files of every node through the local daemon.
 
-use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
+use crate::connection::{RESPONSE_TIMEOUT, query, reply_error, run_on_node};
 use crate::error::{CliError, Exit};
 use hearth_api::{FileOperation, FileResult, History, Reply, Request};
 use std::path::Path;
@@ -25,21 +25,12 @@ impl ClusterClient<'_> {
         }
     }
 
-    /// Runs a file operation on `node`. The outer error means that the request to the local daemon failed. The inner
-    /// error is the failure that `node` reported.
     pub(super) fn try_run_on(
         &self,
         node: &str,
         operation: FileOperation,
     ) -> Result<Result<FileResult, String>, CliError> {
-        let request = Request::Files { node: node.to_owned(), operation: Box::new(operation) };
-        match query(self.socket, &request, OPERATION_TIMEOUT)? {
-            Reply::Files { result } => Ok(match *result {
-                FileResult::Failed(reason) => Err(reason),
-                result => Ok(result),
-            }),
-            other => Err(reply_error(&other)),
-        }
+        run_on_node(self.socket, node, operation, OPERATION_TIMEOUT)
     }
 
     pub(super) fn run_on(&self, node: &str, operation: FileOperation) -> Result<FileResult, CliError> {

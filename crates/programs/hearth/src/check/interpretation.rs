@@ -72,7 +72,10 @@ pub(super) fn checks_and_hooks(config: &Config, group: &GroupSpec) -> Vec<(Strin
         (format!("priority of {node}"), format!("{passing}{failing}{preemption}"))
     });
     let tests = config.readiness_tests.get(&group.id).into_iter().flatten();
-    let tests = tests.map(|token| (token.clone(), "tests the backup nodes; a failure only warns".to_owned()));
+    let tests = tests.map(|token| match hearth_config::paths_of(token).next() {
+        Some(_) => (token.clone(), "must be equal on all nodes; `hearth sync` copies them".to_owned()),
+        None => (token.clone(), "tests the backup nodes; a failure only warns".to_owned()),
+    });
     checks.chain(tests).chain(priorities).chain(hooks).collect()
 }
 

@@ -1,6 +1,7 @@
 //! Operator commands that the daemon carries out, such as move, clear, reload and stop.
 
 mod options;
+mod reload_service;
 
 pub(crate) use options::{
     AlertCommand, AlertTestOptions, ClearOptions, ConfirmOffOptions, FenceOptions, MaintenanceOptions, MoveOptions,
@@ -46,6 +47,7 @@ pub(crate) fn run_resource_command(socket: &Path, command: ResourceCommand) -> R
         ResourceCommand::Stop(options) => (ResourceAction::Stop, options),
         ResourceCommand::Start(options) => (ResourceAction::Start, options),
         ResourceCommand::Restart(options) => (ResourceAction::Restart, options),
+        ResourceCommand::Reload { name } => return reload_service::run(socket, &name),
     };
     run_command(
         socket,

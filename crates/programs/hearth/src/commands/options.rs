@@ -90,6 +90,11 @@ pub(crate) enum ResourceCommand {
     Start(ResourceOptions),
     /// Stop a resource and its dependents, and start them again on the same nodes
     Restart(ResourceOptions),
+    /// Make a service read its files again, on whichever node it is running
+    Reload {
+        /// Resource, group or clone, or an unambiguous part of a group's name
+        name: String,
+    },
 }
 
 #[derive(Debug, Args)]

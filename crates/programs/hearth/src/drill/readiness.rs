@@ -1,9 +1,9 @@
 //! `hearth drill --dry-run`: runs the readiness tests on all nodes, and lists their results.
 
-use crate::connection::{query, reply_error};
+use crate::connection::run_on_node;
 use crate::error::{CliError, Exit};
 use crate::output::{quote_argument, write_stdout};
-use hearth_api::{FileOperation, FileResult, GroupReadiness, GroupView, NodeView, Reply, Request, Status, TestResult};
+use hearth_api::{FileOperation, FileResult, GroupReadiness, GroupView, NodeView, Status, TestResult};
 use hearth_display::clock::format_duration_ms;
 use hearth_display::{OutputStyle, Page, Tone};
 use hearth_types::NodeFact;
@@ -64,15 +64,10 @@ fn test_node(socket: &Path, node: &NodeView) -> Result<Result<Vec<GroupReadiness
     if !node.online {
         return Ok(Err("it is offline".to_owned()));
     }
-    let request = Request::Files { node: node.name.clone(), operation: Box::new(FileOperation::TestReadiness) };
-    match query(socket, &request, TEST_TIMEOUT)? {
-        Reply::Files { result } => Ok(match *result {
-            FileResult::Readiness(groups) => Ok(groups),
-            FileResult::Failed(reason) => Err(reason),
-            _ => Err("its response was not understood".to_owned()),
-        }),
-        other => Err(reply_error(&other)),
-    }
+    Ok(run_on_node(socket, &node.name, FileOperation::TestReadiness, TEST_TIMEOUT)?.and_then(|result| match result {
+        FileResult::Readiness(groups) => Ok(groups),
+        _ => Err("its response was not understood".to_owned()),
+    }))
 }
 
 /// Marks the tests of the resources whose last start on the node has failed. A real start outranks any test.

@@ -90,7 +90,7 @@ pub(crate) fn input(input: &Input) -> String {
             format!("{resource}: {}", reason.as_deref().unwrap_or("no longer waiting"))
         }
         Input::WatchMembers(_) => "a hook has been removed".to_owned(),
-        Input::HookFailed { text, .. } => text.clone(),
+        Input::HookFailed { text, .. } | Input::FilesChanged(text) => text.clone(),
         Input::Reviewed(_) => "the findings were reviewed".to_owned(),
         Input::OutageHistory(_) => "the outage history was read".to_owned(),
         Input::Host(_) => "the state of the host has changed".to_owned(),

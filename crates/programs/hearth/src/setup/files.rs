@@ -90,6 +90,7 @@ pub(super) fn generate_files(
     words.extend(services.iter().cloned());
     words.extend(tests.check.iter().map(|check| format!("check::{check}")));
     words.extend(tests.readiness.iter().map(|test| format!("ready::{test}")));
+    words.extend(tests.shared_paths.iter().map(|path| format!("files::{path}")));
     let haresources = words.join(" ") + "\n";
     notes.extend(describe_missing_failover(&ha_cf, &haresources));
     Ok(GeneratedFiles { ha_cf, haresources, notes })
@@ -269,8 +270,11 @@ mod tests {
             ),
         ];
 
-        let tests =
-            ServiceTests { check: Some("10.0.0.50:80".into()), readiness: vec!["nginx::-t".into()], notes: Vec::new() };
+        let tests = ServiceTests {
+            check: Some("10.0.0.50:80".into()),
+            readiness: vec!["nginx::-t".into()],
+            ..ServiceTests::default()
+        };
         let arguments = "--address 10.0.0.50 --service nginx --name shop --alert ops@example.org";
         let files = generate(&nodes, arguments, &tests).expect("files");
         assert_eq!(files.haresources, "web1 name::shop 10.0.0.50/24/eth0 nginx check::10.0.0.50:80 ready::nginx::-t\n");

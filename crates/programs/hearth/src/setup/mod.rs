@@ -4,6 +4,7 @@ mod files;
 pub(crate) mod join;
 pub(crate) mod paths;
 mod services;
+pub(crate) mod shared_files;
 mod steps;
 mod survey;
 mod trial;
@@ -76,6 +77,7 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
     let service = options.service.iter().map(|name| services::prefer_unit(&nodes, name)).collect::<Result<_, _>>()?;
     let options = &SetupOptions { service, ..options.clone() };
     let mut tests = services::find_tests(&nodes, &options.service, ip)?;
+    shared_files::add_shared_paths(&nodes, &options.service, &mut tests)?;
     if let Some(check) = &options.check {
         tests.check = Some(check.strip_prefix("check::").unwrap_or(check).to_owned());
     }

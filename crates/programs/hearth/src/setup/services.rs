@@ -28,12 +28,14 @@ pub(super) struct ServiceTests {
     pub(super) check: Option<String>,
     /// The readiness tests, without `ready::`.
     pub(super) readiness: Vec<String>,
-    /// The notes for the operator about readiness tests that have failed.
+    /// The paths for `files::`.
+    pub(super) shared_paths: Vec<&'static str>,
+    /// The notes for the operator about readiness tests that have failed, and about files that differ.
     pub(super) notes: Vec<String>,
 }
 
 /// Returns the name of a service without `systemd:` and `.service`.
-fn plain_name(service: &str) -> &str {
+pub(super) fn plain_name(service: &str) -> &str {
     let name = service.strip_prefix("systemd:").unwrap_or(service);
     name.strip_suffix(".service").unwrap_or(name)
 }

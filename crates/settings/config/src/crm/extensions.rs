@@ -17,7 +17,9 @@ pub(super) const CHECK_PARAMETER: &str = "test";
 pub(crate) fn has_extensions(text: &str) -> bool {
     let is_extension = |word: &alloc::string::String| {
         let name = word.strip_prefix("hearth-").filter(|rest| rest.contains('=')).unwrap_or_default();
-        ["needs", "prefers", "ready", "notify", "assigned", "probe"].iter().any(|keyword| name.starts_with(keyword))
+        ["needs", "prefers", "ready", "files", "notify", "assigned", "probe"]
+            .iter()
+            .any(|keyword| name.starts_with(keyword))
     };
     text.contains("hearth-")
         && hearth_crm::split_definitions(text).iter().flat_map(|definition| &definition.tokens).any(is_extension)

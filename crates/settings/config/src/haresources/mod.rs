@@ -36,6 +36,7 @@ use hearth_types::{
 };
 pub use native::table::{AgentParameterInfo, Handling, REPLACED_AGENTS, ReplacedAgent};
 pub(crate) use observers::GroupExtensions;
+pub use observers::{is_plain_path, paths_of};
 pub(crate) use ocf::OcfParam;
 
 /// The nodes listed in ha.cf.
@@ -123,8 +124,20 @@ pub(crate) fn parse(
 }
 
 /// The words that introduce something other than a script, as in `needs::`. A site's own script with such a name overrides it.
-pub const KEYWORDS: [&str; 11] =
-    ["assigned", "check", "name", "needs", "nopreempt", "notify", "prefers", "priority", "probe", "ready", "weight"];
+pub const KEYWORDS: [&str; 12] = [
+    "assigned",
+    "check",
+    "files",
+    "name",
+    "needs",
+    "nopreempt",
+    "notify",
+    "prefers",
+    "priority",
+    "probe",
+    "ready",
+    "weight",
+];
 
 /// Returns `text` with the keywords in lower case, because they become part of the names of resources and checks.
 pub(crate) fn with_lowercase_keywords(text: &str, environment: &dyn Environment) -> String {

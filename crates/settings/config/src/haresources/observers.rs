@@ -1,4 +1,4 @@
-//! `needs::`, `prefers::`, `ready::` and `notify::`: the words of a line that are not resources, and act on every node.
+//! `needs::`, `prefers::`, `ready::`, `files::` and `notify::`: the words of a line that are not resources, and act on every node.
 
 use super::ResourceReader;
 use crate::Hook;
@@ -16,7 +16,10 @@ use hearth_types::{AgentClass, GroupId, OnStopFail, ResourceKind, ResourceSpec};
 const NEEDS_KEYWORD: &str = "needs";
 pub(super) const PREFERS_KEYWORD: &str = "prefers";
 const READY_KEYWORD: &str = "ready";
+const FILES_KEYWORD: &str = "files";
 const NOTIFY_KEYWORD: &str = "notify";
+/// The directories that `files::` must not cover as a whole.
+const LOCAL_DIRECTORIES: [&str; 6] = ["/dev", "/etc/ha.d", "/proc", "/run/hearth", "/sys", "/var/lib/hearth"];
 /// The maximum length of a check in bytes. Its text is used as the name of a node attribute.
 const MAX_CHECK_LEN: usize = 512;
 /// The maximum number of distinct checks. Each has an attribute on every node, and the cluster state holds 4,096
@@ -38,11 +41,22 @@ pub(super) fn keyword<'a>(word: &Word<'a>) -> &'a str {
     word.text.split_once("::").map_or("", |(keyword, _)| keyword)
 }
 
+/// Returns the paths of a `files::` word without a slash at their end, and nothing for another word.
+pub fn paths_of(word: &str) -> impl Iterator<Item = &str> {
+    let paths = word.split_once("::").filter(|(keyword, _)| *keyword == FILES_KEYWORD);
+    paths.into_iter().flat_map(|(_, paths)| paths.split("::")).map(|path| path.trim_end_matches('/'))
+}
+
+/// Returns true for an absolute path below the root directory whose parts are all plain names.
+pub fn is_plain_path(path: &str) -> bool {
+    path.strip_prefix('/').is_some_and(|parts| parts.split('/').all(|part| !["", ".", ".."].contains(&part)))
+}
+
 impl ResourceReader<'_> {
-    /// Returns true for `needs::`, `prefers::`, `ready::`, `notify::` and the words for priorities. A site's own script with such
+    /// Returns true for `needs::`, `prefers::`, `ready::`, `files::`, `notify::` and the words for priorities. A site's own script with such
     /// a name is still a resource.
     pub(super) fn is_check_or_hook(&self, word: &Word<'_>) -> bool {
-        [NEEDS_KEYWORD, PREFERS_KEYWORD, READY_KEYWORD, NOTIFY_KEYWORD]
+        [NEEDS_KEYWORD, PREFERS_KEYWORD, READY_KEYWORD, FILES_KEYWORD, NOTIFY_KEYWORD]
             .iter()
             .chain(&PRIORITY_KEYWORDS)
             .any(|name| *name == keyword(word))
@@ -73,10 +87,25 @@ impl ResourceReader<'_> {
             self.warn_about_secret(word);
             match keyword(word) {
                 NOTIFY_KEYWORD => self.add_hook(group, word),
+                FILES_KEYWORD => self.add_shared_paths(group, word),
                 kind if PRIORITY_KEYWORDS.contains(&kind) => {}
                 kind => self.add_node_check(group, word, kind == NEEDS_KEYWORD),
             }
         }
+    }
+
+    fn add_shared_paths(&mut self, group: &GroupId, word: &Word<'_>) {
+        let is_local =
+            |path: &str| LOCAL_DIRECTORIES.iter().any(|local| format!("{local}/").starts_with(&format!("{path}/")));
+        let problem = paths_of(word.text).find_map(|path| match is_plain_path(path) && !path.contains(['*', '?']) {
+            true => is_local(path).then(|| format!("{path} holds files that belong to one node")),
+            false => Some("`files::` needs full paths below /, without `.`, `..` or a wildcard".into()),
+        });
+        if let Some(title) = problem {
+            let help = "name the directory of one service, as in files::/etc/nginx";
+            return self.report.push(error("bad-files", word.span.clone(), title).help(help));
+        }
+        self.observers.readiness_tests.entry(group.clone()).or_default().push(word.text.to_string());
     }
 
     fn add_hook(&mut self, group: &GroupId, word: &Word<'_>) {

@@ -37,7 +37,7 @@ pub struct Config {
     pub names: BTreeMap<hearth_types::GroupId, String>,
     /// The programs of `notify::`. They are local, and not part of the digest.
     pub hooks: BTreeMap<hearth_types::GroupId, Vec<Hook>>,
-    /// The `ready::` words of each group. They may contain passwords, so only their number is recorded.
+    /// The `ready::` and `files::` words of each group. They may contain passwords, so only their number is recorded.
     pub readiness_tests: BTreeMap<hearth_types::GroupId, Vec<String>>,
     /// The `script` lines of ha.cf for all nodes. They may contain passwords, so only their names and programs are recorded.
     pub scripts: Vec<NamedScript>,
@@ -75,6 +75,11 @@ impl Config {
                     .iter()
                     .all(|spec| !banned.contains(spec.id.as_str()) && self.model.graph.is_probed_on(spec, local))
         })
+    }
+
+    /// Returns the paths that the `files::` words of a group name.
+    pub fn shared_paths(&self, group: &hearth_types::GroupId) -> Vec<&str> {
+        self.readiness_tests.get(group).into_iter().flatten().flat_map(|word| crate::paths_of(word)).collect()
     }
 
     /// Returns the name of a group for messages: its alias (`name::`), or else its id.

@@ -33,6 +33,20 @@ fn a_recorded_configuration_keeps_the_digest_of_its_tests_and_scripts() {
     assert_eq!(digest(&serde_json::from_str(&recorded).unwrap()), digest(&config));
 }
 
+#[test]
+fn shared_files_need_plain_full_paths_in_both_syntaxes() {
+    let old =
+        valid_config(parse_files("", "alpha 192.0.2.8/24/eth0 files::/etc/nginx/::/etc/a.pem Files::/srv/b", None));
+    let new = valid_config(parse_files("", "", Some(&to_crm(&old))));
+    for config in [old, new] {
+        assert_eq!(config.shared_paths(&config.resources.groups[0].id), ["/etc/nginx", "/etc/a.pem", "/srv/b"]);
+    }
+    for paths in ["", "/", "etc/nginx", "/etc/../root", "/etc/ssl/*.pem", "/etc/a::", "/etc", "/var/lib/hearth"] {
+        let parsed = parse_files("", &format!("alpha 192.0.2.8/24/eth0 files::{paths}"), None);
+        assert!(parsed.diagnostics.iter().any(|it| it.code == "bad-files"), "{paths}: {:?}", parsed.diagnostics);
+    }
+}
+
 /// Harm: the converted group no longer follows its service, or no longer notifies the provider of a move.
 #[test]
 fn the_translation_of_a_line_keeps_its_checks_hooks_and_providers() {

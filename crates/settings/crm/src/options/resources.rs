@@ -82,6 +82,13 @@ pub(super) static META_ATTRIBUTE_ROWS: &[OptionRow] = &[
         "a test for the backup nodes, as with `ready::` (a Hearth extension)",
     )
     .sets_meta(|meta, value| meta.extensions.push(format!("ready::{value}"))),
+    obeyed_row(
+        Resource,
+        &["hearth-files*"],
+        Any,
+        "files that must be equal on all nodes, as with `files::` (a Hearth extension)",
+    )
+    .sets_meta(|meta, value| meta.extensions.push(format!("files::{value}"))),
     obeyed_row(Resource, &["hearth-notify*"], Any, "a hook of the group, as with `notify::` (a Hearth extension)")
         .sets_meta(|meta, value| meta.extensions.push(format!("notify::{value}"))),
     obeyed_row(

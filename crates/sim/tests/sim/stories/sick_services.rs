@@ -86,6 +86,39 @@ fn a_service_that_waits_for_its_package_is_shown_as_down() {
     cluster.run(ms(1000));
     cluster.assert_healthy();
     assert_eq!(cluster.nodes_running("web"), [A]);
+    let history = serde_json::to_string(&cluster.status(B)).unwrap();
+    assert!(history.contains("a package upgrade on a stopped") && cluster.has_event(B, "package-upgrade"), "{history}");
+}
+
+/// Harm: every run of the configuration management wakes somebody; or a lasting difference never does.
+#[test]
+fn r_join_8_other_files_raise_an_alert_only_after_some_minutes() {
+    let mut cluster = checked_cluster(2, "web", |_| {});
+    for (seconds, count) in [(280, 0), (320, 1)] {
+        report_test(&mut cluster, B, Some(TestFault::OtherFiles));
+        assert_published(&cluster, B, "other-files::10.0.0.50");
+        let status = cluster.status(A);
+        assert!(status.health == "degraded" && status.summary.contains("hearth sync"), "{}", status.summary);
+        cluster.run(ms(seconds * 1000));
+        assert_eq!((alerts(&cluster, "files-differ").len(), alerts(&cluster, "failover-at-risk").len()), (count, 0));
+        report_test(&mut cluster, B, None);
+        cluster.run(ms(70_000));
+        assert_eq!(alerts(&cluster, "files-equal").len(), count);
+    }
+}
+
+/// Harm: a bad edit on the owner keeps the group there, because the backup node still has the good file.
+#[test]
+fn older_files_refuse_a_planned_move_but_delay_no_recovery() {
+    let mut cluster = checked_cluster(2, "web", |_| {});
+    report_test(&mut cluster, B, Some(TestFault::OlderFiles));
+    assert_published(&cluster, B, "older-files::10.0.0.50");
+    assert!(matches!(move_to_b(&mut cluster), Reply::Refused { .. }));
+    assert_eq!(fail_for_good(&mut cluster, A, "page"), Some(B));
+
+    let mut cluster = checked_cluster(2, "web", |_| {});
+    report_test(&mut cluster, B, Some(TestFault::OtherFiles));
+    assert!(matches!(move_to_b(&mut cluster), Reply::Done { .. }));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Changed parameters that an agent applies without a restart.
+//! Changed parameters and files that an agent applies without a restart.
 
 use crate::support::*;
 use hearth_types::{OpAction, OpOutcome, OpRequest};
@@ -20,6 +20,31 @@ fn site_with_agent(version: &str, actions: &[&str]) -> TestSite {
 fn with_changed_params(mut request: OpRequest, names: &[&str]) -> OpRequest {
     request.options.changed_parameters = names.iter().map(|name| (*name).to_owned()).collect();
     request
+}
+
+/// Harm: a hook reports a reload that has not happened, or its reload starts a second copy of the service.
+#[tokio::test]
+async fn a_service_is_reloaded_only_if_it_is_running_and_has_that_action() {
+    let site = TestSite::new();
+    let status = r#"status) [ -e "$SITE/up" ] && echo running || echo stopped ;;"#;
+    site.write_script("plain", &format!("case $1 in {status} esac"));
+    site.write_script(
+        "app",
+        &format!(r#"case $1 in {status} reload) echo done >>"$SITE/log"; [ ! -e "$SITE/typo" ] ;; esac"#),
+    );
+    let reload = async |name| {
+        let result = hearth_agents::script::reload_service(
+            &site.scripts,
+            &heartbeat_request(OpAction::Reload, name, &[]).resource,
+        )
+        .await;
+        result.ok()
+    };
+    assert_eq!((reload("app").await, site.read_file("log")), (None, String::new()));
+    fs::write(site.file("up"), "").expect("a file");
+    assert_eq!((reload("app").await, reload("plain").await), (Some(true), Some(false)));
+    fs::write(site.file("typo"), "").expect("a file");
+    assert_eq!((reload("app").await, site.read_file("log")), (None, "done\ndone\n".into()));
 }
 
 /// Harm: a change of the log level restarts a database, or a change of its port is never applied.

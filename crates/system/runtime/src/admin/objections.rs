@@ -75,7 +75,8 @@ pub(super) fn find_objections<'a>(
     let members = new.resources.resources().filter(|(_, spec)| spec.is_check());
     let members = members.map(|(_, spec)| (spec.id.as_str(), spec.args.join("::")));
     let node_checks = new.model.graph.checks().values().flatten().map(|check| &check.attribute);
-    let others = node_checks.chain(new.readiness_tests.values().flatten()).map(|word| (word.as_str(), word.clone()));
+    let tests = new.readiness_tests.values().flatten().filter(|word| hearth_config::paths_of(word).next().is_none());
+    let others = node_checks.chain(tests).map(|word| (word.as_str(), word.clone()));
     objections.extend(members.chain(others).filter_map(|(name, command)| {
         Some(Objection::OutdatedCheck { name, ip: *removed.iter().find(|ip| names_address(&command, **ip))? })
     }));

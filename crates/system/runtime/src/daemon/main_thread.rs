@@ -119,7 +119,7 @@ impl MainThread {
             to_loop.clone(),
             requests_tx.clone(),
             (readiness.clone(), clients.clone()),
-        );
+        )?;
         worker.spawn(deploy.clone(), agent.clone(), to_loop.clone())?;
 
         let reviews = background::start_reviewer(readiness.clone(), to_loop.clone());

@@ -82,6 +82,9 @@ impl OperationRunner {
                     _ = cancel.cancelled() => {}
                 }
             }
+            if request.action == OpAction::Start {
+                readiness.interrupt_copy(&request.resource).await;
+            }
             let result = match recent_result {
                 Some(recent_result) => recent_result,
                 None => agents.run(request.clone(), cancel).await,

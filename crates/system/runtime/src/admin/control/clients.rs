@@ -39,6 +39,8 @@ pub(crate) struct ControlClients {
     pub(crate) outages: Arc<OutageStore>,
     /// The source of the facts about the host, which are refreshed for each status.
     pub(super) host: Option<Arc<HostWatcher>>,
+    /// The service that compares the shared files before a planned move.
+    pub(crate) deploy: Arc<OnceLock<crate::admin::deploy::DeployService>>,
     /// The path and inode of the socket. A clean shutdown removes the socket, so a leftover socket means that the
     /// daemon died.
     pub(super) socket: Arc<OnceLock<(PathBuf, u64)>>,
@@ -59,6 +61,7 @@ impl Default for ControlClients {
             auth_permits: permits(MAX_PENDING_AUTH),
             outages: Arc::default(),
             host: None,
+            deploy: Arc::default(),
             socket: Arc::default(),
             commit: None,
         }

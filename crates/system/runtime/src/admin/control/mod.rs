@@ -247,6 +247,11 @@ impl ClientConnection {
         if let Some(host) = host.filter(|_| is_watching || matches!(request, Request::Status)) {
             host.refresh().await;
         }
+        let is_planned_move =
+            matches!(request, Request::Move { .. } | Request::NodeStandby { on: true, force: false, .. });
+        if let Some(deploy) = self.clients.deploy.get().filter(|_| is_planned_move) {
+            Box::pin(deploy.refresh_all_comparisons()).await;
+        }
         let mut refreshes = tokio::time::interval(super::host_facts::SHORT_INTERVAL);
 
         let earlier_events = earlier_events::EarlierEvents::for_request(&request);
@@ -303,12 +308,15 @@ fn is_read_only(request: &Request) -> bool {
 }
 
 /// Returns true for the requests of `hearth apply`. They change files on other nodes, which is equivalent to root
-/// access on every node. The probe of a drill only connects to a virtual IP.
+/// access on every node. The probes and tests of a drill change nothing, and a reload does less than a restart.
 fn changes_files(request: &Request) -> bool {
     match request {
         Request::AsDrill { order } => changes_files(order),
         Request::Change { change } => !matches!(change.source, ChangeSource::Resources { .. }),
-        Request::Files { operation, .. } => !matches!(**operation, FileOperation::ProbeGroup(..)),
+        Request::Files { operation, .. } => !matches!(
+            **operation,
+            FileOperation::ProbeGroup(..) | FileOperation::TestReadiness | FileOperation::ReloadService(_)
+        ),
         _ => matches!(request, Request::CommitVersion { .. }),
     }
 }

@@ -3,6 +3,7 @@
 
 mod installer;
 mod rpc;
+pub(crate) mod shared;
 
 pub(crate) use rpc::NOT_RESPONDING;
 pub use rpc::receive_frames;
@@ -21,6 +22,7 @@ use crate::resources::readiness::ReadinessTester;
 use anyhow::{Context, anyhow, bail, ensure};
 use hearth_api::{ConfigFiles, FileOperation, FileResult, KeyStep, Progress, Reply, Request};
 use hearth_config::{Config, KeyMethod, Keys, Sources};
+use hearth_controller::Input;
 use hearth_types::NodeName;
 use rpc::Rpc;
 use std::collections::BTreeMap;
@@ -47,6 +49,7 @@ struct DeployInner {
     to_main: mpsc::Sender<MainRequest>,
     readiness: ReadinessTester,
     clients: ControlClients,
+    shared: shared::SharedFiles,
     state: Mutex<DeployState>,
     /// Held during an attempt to install a version, so that an older one cannot finish after a newer one.
     install_lock: tokio::sync::Mutex<()>,
@@ -77,7 +80,11 @@ impl DeployService {
         loop_sender: LoopSender,
         to_main: mpsc::Sender<MainRequest>,
         (readiness, clients): (ReadinessTester, ControlClients),
-    ) -> DeployService {
+    ) -> std::io::Result<DeployService> {
+        // No resource may start with half of a copy.
+        if let Err(error) = shared::recover(&directories.state) {
+            tracing::error!("the files of an interrupted `hearth sync` may be mixed: {error:#}");
+        }
         let (store, rpc) = (VersionStore::new(&directories.state), Rpc::new(loop_sender.clone()));
         let (running_sources, nodes, keys) = (Arc::new(running), config.cluster.nodes.clone(), config.keys.clone());
         let state = Mutex::new(DeployState {
@@ -101,12 +108,15 @@ impl DeployService {
             to_main,
             readiness,
             clients,
+            shared: shared::SharedFiles::new(crate::os::random::random_bytes()?),
             state,
             install_lock,
             loaded: Default::default(),
         }));
         tokio::spawn(deploy.clone().update_baseline(None));
-        deploy
+        tokio::spawn(deploy.clone().watch_files());
+        let _ = deploy.0.clients.deploy.set(deploy.clone());
+        Ok(deploy)
     }
 
     /// Records the current contents of the files that `version` refers to. Uses the running configuration if `version`
@@ -159,6 +169,7 @@ impl DeployService {
         (state.running_sources, state.nodes, state.keys) =
             (Arc::new(sources), config.cluster.nodes.clone(), config.keys.clone());
         tokio::spawn(self.clone().update_baseline(None));
+        self.0.shared.reset();
         self.0.loaded.notify_one();
     }
 
@@ -249,6 +260,29 @@ impl DeployService {
             }
             FileOperation::RunCheck(group, name) => {
                 self.0.readiness.run_check(&group, &name).await.map(FileResult::CheckPassed)
+            }
+            FileOperation::SharingGroups => {
+                let config = self.0.readiness.config();
+                let groups = config.permitted_groups().filter(|group| !config.shared_paths(&group.id).is_empty());
+                Ok(FileResult::Groups(groups.map(|group| group.id.to_string()).collect()))
+            }
+            FileOperation::Shared(group, operation) => {
+                self.run_shared(group.as_str().into(), operation).await.map(FileResult::Shared)
+            }
+            FileOperation::RefreshFiles => {
+                let has_changed = Box::pin(self.repeat_comparisons(Duration::ZERO)).await;
+                if has_changed {
+                    self.0.readiness.test_now().await?;
+                }
+                Ok(FileResult::CheckPassed(!has_changed))
+            }
+            FileOperation::ReloadService(id) => {
+                let has_reloaded = self.0.readiness.reload_service(&id).await?;
+                if has_reloaded {
+                    let text = format!("{} was reloaded by `hearth resource reload`.", crate::secrets::mask(&id));
+                    self.0.loop_sender.send_input(Input::FilesChanged(text));
+                }
+                Ok(FileResult::Reloaded(has_reloaded))
             }
         }
     }

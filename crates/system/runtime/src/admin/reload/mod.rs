@@ -461,7 +461,7 @@ pub(crate) fn describe_changes(old: &Config, new: &Config, review: &ConfigReview
     changed.extend(removed_paths.map(|path| format!("ha.cf: {path} was removed")));
 
     if old.readiness_tests != new.readiness_tests {
-        changed.push("haresources: ready::".to_owned());
+        changed.push("haresources: ready:: or files::".to_owned());
     }
     if old.hooks != new.hooks {
         changed.push("haresources: notify::".to_owned());

@@ -4,6 +4,7 @@
 
 pub(crate) mod drivers;
 mod network;
+mod new_files;
 mod round;
 mod worker;
 
@@ -13,6 +14,7 @@ use hearth_agents::script::Scripts;
 use hearth_api::GroupReadiness;
 use hearth_config::Config;
 use hearth_controller::RemoteGroups;
+use hearth_types::{GroupId, NodeName};
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -32,6 +34,7 @@ type ResultSender = oneshot::Sender<Vec<GroupReadiness>>;
 pub(crate) struct ReadinessTester {
     inputs: watch::Sender<TestInputs>,
     requests: mpsc::Sender<ResultSender>,
+    copy: watch::Sender<new_files::CopyState>,
 }
 
 /// The receiving ends of a [`ReadinessTester`].
@@ -46,7 +49,7 @@ impl ReadinessTester {
         let (inputs, requests) =
             (watch::channel(TestInputs { config, scripts, remote_groups: None }), mpsc::channel(1));
         (
-            ReadinessTester { inputs: inputs.0, requests: requests.0 },
+            ReadinessTester { inputs: inputs.0, requests: requests.0, copy: watch::Sender::default() },
             ReadinessWorker { inputs: inputs.1, requests: requests.1 },
         )
     }
@@ -65,6 +68,27 @@ impl ReadinessTester {
     /// Cancels the tests in progress, so that a start does not wait for them, and repeats them soon.
     pub(crate) fn retest(&self) {
         self.inputs.send_modify(|_| {});
+    }
+
+    /// Returns the running configuration.
+    pub(crate) fn config(&self) -> Arc<Config> {
+        self.inputs.borrow().config.clone()
+    }
+
+    /// Returns the groups with shared files that other nodes are running, each with its owner.
+    pub(crate) fn remote_sharing_groups(&self) -> Vec<(GroupId, NodeName)> {
+        let TestInputs { config, remote_groups, .. } = &*self.inputs.borrow();
+        let sharing = config.readiness_tests.keys().filter(|group| !config.shared_paths(group).is_empty());
+        sharing.filter_map(|group| Some((group.clone(), remote_groups.as_ref()?.running.get(group)?.clone()))).collect()
+    }
+
+    /// Makes a resource that is running on this node read its files again. Returns false if it has no such action.
+    pub(crate) async fn reload_service(&self, id: &str) -> anyhow::Result<bool> {
+        let TestInputs { config, scripts, .. } = self.inputs.borrow().clone();
+        let mut spec =
+            config.resources.resource(&id.into()).context("that node has not loaded the resource")?.1.clone();
+        config.addressing.interface_names.localize(&mut spec);
+        hearth_agents::script::reload_service(&scripts, &spec).await
     }
 
     /// Runs all tests now.

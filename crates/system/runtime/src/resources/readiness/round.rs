@@ -46,6 +46,16 @@ pub(super) async fn test_groups(
     }
 }
 
+/// Returns the `ready::` words of a group.
+pub(super) fn own_tests<'a>(config: &'a Config, group: &GroupId) -> impl Iterator<Item = &'a String> + use<'a> {
+    config
+        .readiness_tests
+        .get(group)
+        .into_iter()
+        .flatten()
+        .filter(|word| hearth_config::paths_of(word).next().is_none())
+}
+
 /// The result of a test, with the place of the fault if it has failed.
 pub(super) type Verdict = (Readiness<&'static str>, TestFault);
 
@@ -86,12 +96,16 @@ impl Round<'_> {
             };
             end((outcome.map(|()| "its program is installed"), TestFault::Node));
         }
-        for token in config.readiness_tests.get(&group.id).into_iter().flatten() {
+        for token in own_tests(config, &group.id) {
             let end = begin(token);
             let outcome = self.context.test_service(&config.addressing.interface_names.local_check(token)).await;
             // A server that the owner cannot reach either is no reason to keep the group there.
             let is_shared = outcome.is_err() && self.passes_on(owner, group, token).await == Some(false);
             end((outcome.map(|()| "it has succeeded"), if is_shared { TestFault::Path } else { TestFault::Node }));
+        }
+        let paths = config.shared_paths(&group.id);
+        if !paths.is_empty() {
+            begin(&format!("files::{}", paths.join("::")))(self.peers.test_files(&group.id, owner).await);
         }
     }
 
