@@ -20,7 +20,7 @@ pub fn example_for(row: &OptionRow) -> Option<(&'static str, String)> {
             ("true", health("red", "\nlocation l x 5: a\nproperty node-health-strategy=only-green"))
         }
         (OptionContext::Resource, "hearth-needs*" | "hearth-prefers*") => ("process:nginx", plain),
-        (OptionContext::Resource, "hearth-notify*" | "hearth-ready*") => ("/bin/true", plain),
+        (OptionContext::Resource, "hearth-notify*" | "hearth-ready*" | "hearth-files*") => ("/bin/true", plain),
         (OptionContext::Resource, "hearth-probe*") => ("61000", plain),
         (OptionContext::Resource, "hearth-assigned*") => (
             "/bin/true",
