@@ -251,6 +251,7 @@ impl DeployService {
             }
             FileOperation::RotateKey(rotation, step) => self.rotate_key(rotation, step).await,
             FileOperation::TestReadiness => {
+                Box::pin(self.repeat_comparisons(Duration::ZERO)).await;
                 let mut results = self.0.readiness.test_now().await?;
                 results.iter_mut().for_each(|result| result.last_ran_ms = self.0.clients.last_ran_ms(&result.group));
                 Ok(FileResult::Readiness(results))

@@ -15,8 +15,8 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 const BUCKET_COUNT: usize = 32;
-/// The age at which a comparison is repeated, if no round of readiness tests has done that.
-const MAX_AGE: Duration = Duration::from_secs(12);
+/// The age at which a comparison is repeated. With the interval below and the next round of tests, a change shows within 30 s.
+const MAX_AGE: Duration = Duration::from_secs(18);
 const WATCH_INTERVAL: Duration = Duration::from_secs(4);
 /// The time for which a backup node waits for the owner.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -103,8 +103,18 @@ impl DeployService {
         Ok(differences)
     }
 
-    /// Tests whether this node has the same files as the owner of a group. If the owner does not respond, the last result holds.
+    /// Returns the verdict on a group's files for a round of readiness tests. Equal files are left to [`Self::watch_files`].
     pub(crate) async fn test_files(&self, group: &GroupId, owner: &NodeName) -> (Readiness<&'static str>, TestFault) {
+        let equal =
+            self.0.shared.comparisons().get(group).filter(|it| it.owner == *owner && it.verdict.0.is_ok()).cloned();
+        match equal {
+            Some(comparison) => comparison.verdict,
+            None => self.compare_files(group, owner).await,
+        }
+    }
+
+    /// Tests whether this node has the same files as the owner of a group. If the owner does not respond, the last result holds.
+    async fn compare_files(&self, group: &GroupId, owner: &NodeName) -> (Readiness<&'static str>, TestFault) {
         let previous = self.0.shared.comparisons().get(group).filter(|it| it.owner == *owner).cloned();
         let unknown = ReadinessError::NotTested(format!("{owner} has not compared its files"));
         let mut comparison = previous.unwrap_or_else(|| Comparison {
@@ -161,13 +171,13 @@ impl DeployService {
             let previous = self.0.shared.comparisons().get(&group).cloned();
             if previous.as_ref().is_none_or(|it| it.at.elapsed() >= age) {
                 has_changed |=
-                    failure(self.test_files(&group, &owner).await) != previous.and_then(|it| failure(it.verdict));
+                    failure(self.compare_files(&group, &owner).await) != previous.and_then(|it| failure(it.verdict));
             }
         }
         has_changed
     }
 
-    /// Repeats the readiness tests whenever the result of a comparison changes. Slow tests can make their own rounds rare.
+    /// Repeats the readiness tests whenever the result of a comparison changes.
     pub(crate) async fn watch_files(self) {
         loop {
             tokio::time::sleep(WATCH_INTERVAL).await;

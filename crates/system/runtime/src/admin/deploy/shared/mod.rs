@@ -54,7 +54,7 @@ impl SharedFiles {
         SharedFiles { key, scanners: Arc::default(), comparisons: Mutex::default(), staged: Mutex::default() }
     }
 
-    /// Forgets the comparisons, because other paths may have been named.
+    /// Forgets the comparisons, so that the next round of readiness tests repeats them.
     pub(super) fn reset(&self) {
         self.comparisons().clear();
     }
