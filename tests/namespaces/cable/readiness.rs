@@ -216,6 +216,7 @@ fn a_restart_that_does_not_help_moves_the_group_to_a_ready_node() {
         "{}",
         status.groups[0].reason
     );
+    assert_command(&testbed, "drill --dry-run", 1, "it did not pass after a restart");
 }
 
 #[test]

@@ -73,7 +73,11 @@ fn test_node(socket: &Path, node: &NodeView) -> Result<Result<Vec<GroupReadiness
 /// Marks the tests of the resources whose last start on the node has failed. A real start outranks any test.
 fn add_failed_starts(status: &Status, node: &NodeView, result: &mut GroupReadiness) {
     for (fact, reason) in status.node_facts(&node.name) {
-        let NodeFact::StartFailed(resource) = fact else { continue };
+        let (resource, reason) = match fact {
+            NodeFact::StartFailed(resource) => (resource, reason),
+            NodeFact::Unrepaired(check) => (check, "it did not pass after a restart"),
+            _ => continue,
+        };
         for test in result.tests.iter_mut().filter(|test| test.subject == resource && test.result != TestResult::Failed)
         {
             test.result = TestResult::Failed;
