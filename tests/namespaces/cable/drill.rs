@@ -251,6 +251,20 @@ fn drill_moves_a_silent_service_back_without_waiting_a_minute() {
     testbed.wait_until_settled("a");
 }
 
+/// Harm: the clients of a drill wait for the whole start timeout of a check that cannot pass on the backup node.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn drill_moves_a_group_back_whose_check_does_not_pass() {
+    let haresources = "a 10.77.0.50/24/eth0 check::test::!::-e::/run/sick\n".into();
+    let testbed = Testbed::new_pair(ConfigFiles { haresources, ..ConfigFiles::default() }, ECHO_PORT).start_all();
+    testbed.cluster.lab.host("b").unwrap().run(&["touch", "/run/sick"]).unwrap();
+    let output = run_drill(&testbed, &[]);
+    let steps = parse_steps(&output);
+    assert_eq!(steps[0], ("move".to_owned(), Some("its check does not pass on b".to_owned()), None), "{output:?}");
+    assert_eq!(steps[1], ("back".to_owned(), None, None), "{output:?}");
+    testbed.wait_until_settled("a");
+}
+
 /// Harm: a drill that cuts the only heartbeat path causes split-brain.
 #[test]
 #[ignore = "needs root: ./run test"]

@@ -5,6 +5,7 @@ mod cable;
 mod client;
 mod fence;
 mod interrupt;
+mod moves;
 mod readiness;
 mod window;
 
@@ -17,7 +18,7 @@ use cable::CableDrill;
 use clap::Args;
 use client::{ProbeClient, checked_port};
 use fence::IdleNode;
-use hearth_api::{GroupSelector, GroupView, Reply, Request, Status};
+use hearth_api::{GroupView, Reply, Request, Status};
 use hearth_display::clock::format_duration_ms;
 use hearth_display::{OutputStyle, Page, Tone, sanitize};
 use interrupt::InterruptFlag;
@@ -204,6 +205,13 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
     Ok(if passed { Exit::Success } else { Exit::Negative })
 }
 
+fn send_command(socket: &Path, request: &Request) -> anyhow::Result<()> {
+    match query(socket, request, COMMAND_TIMEOUT)? {
+        Reply::Done { .. } => Ok(()),
+        other => Err(reply_error(&other).into()),
+    }
+}
+
 struct Drill<'a> {
     socket: &'a Path,
     options: &'a DrillOptions,
@@ -238,57 +246,6 @@ impl Drill<'_> {
 
     fn announce_drill(&self, text: String) -> anyhow::Result<()> {
         self.send_command(&Request::Drill { text })
-    }
-
-    /// Moves the group away from its node, and then back.
-    fn move_away_and_back(&self) -> Vec<StepOutcome> {
-        let selector = || GroupSelector::Groups(vec![self.group.id.clone()]);
-        let is_local = self.group.node.as_deref() == Some(self.local_node);
-        let away = match is_local {
-            true => Request::Standby { which: selector(), wait: true },
-            false => Request::Takeover { which: selector(), wait: true },
-        };
-        let away = Request::AsDrill { order: Box::new(away) };
-        self.move_back_after(self.run_step("move", "moved to another node", || self.send_command(&away)), "moved back")
-    }
-
-    /// Moves the group back if a step has moved it away. Returns the outcome of that step, followed by that of the move
-    /// back.
-    fn move_back_after(&self, outcome: StepOutcome, text: &str) -> Vec<StepOutcome> {
-        // Move the group back only if it has moved. Name the original node explicitly, because a cluster of more than
-        // two nodes could choose another one.
-        let has_moved = self.current_owner() != self.group.node;
-        let to = self.group.node.clone();
-        let back = Request::Move { name: Some(self.group.id.clone()), from: None, to, wait: true };
-        // The daemon cancels a drill's move request once the group is back. If an operator had moved the group before
-        // the drill, send an ordinary move instead, so that it stays in effect.
-        let back =
-            if self.group.requested_nodes.is_empty() { Request::AsDrill { order: Box::new(back) } } else { back };
-
-        if !has_moved {
-            // Cancels a move that is still waiting. If that fails, the step has already reported the reason.
-            let _ = self.send_command(&back);
-        }
-
-        let back = has_moved.then(|| self.run_step("back", text, || self.retry_move_back(&back)));
-        let mut outcomes: Vec<StepOutcome> = std::iter::once(outcome).chain(back).collect();
-        if let (Some(last), false) = (outcomes.last_mut(), self.current_owner() == self.group.node) {
-            last.failure_reason.get_or_insert(format!("{} did not return to its original node", self.group.label()));
-        }
-        outcomes
-    }
-
-    /// Repeats the move until the original node accepts the group. A node that has recently reached fewer ping nodes
-    /// than its peers is refused for a while.
-    fn retry_move_back(&self, back: &Request) -> anyhow::Result<()> {
-        let started = Instant::now();
-        loop {
-            let result = self.send_command(back);
-            if result.is_ok() || started.elapsed() > SETTLE_TIMEOUT {
-                return result;
-            }
-            std::thread::sleep(Duration::from_millis(200));
-        }
     }
 
     fn kill_daemon(&self) -> StepOutcome {
@@ -346,10 +303,12 @@ impl Drill<'_> {
     }
 
     fn send_command(&self, request: &Request) -> anyhow::Result<()> {
-        match query(self.socket, request, COMMAND_TIMEOUT)? {
-            Reply::Done { .. } => Ok(()),
-            other => Err(reply_error(&other).into()),
-        }
+        send_command(self.socket, request)
+    }
+
+    /// Returns the time for which a service that has started may stay silent.
+    fn recovery_wait(&self) -> Duration {
+        Duration::from_millis(self.options.allowed).max(MIN_RECOVERY_WAIT)
     }
 
     fn current_owner(&self) -> Option<String> {
@@ -373,9 +332,11 @@ impl Drill<'_> {
         action: impl FnOnce() -> anyhow::Result<()>,
     ) -> StepOutcome {
         let (client, started) = (&self.client, Instant::now());
-        let mut failure_reason = action().err().map(|error| format!("{error:#}"));
+        let error = action().err();
+        let has_waited = error.as_ref().is_some_and(anyhow::Error::is::<moves::CheckFails>);
+        let mut failure_reason = error.map(|error| format!("{error:#}"));
         // The interruption lasts until the next response. Waiting beyond the limit would only delay the move back.
-        let (finished, limit) = (Instant::now(), Duration::from_millis(self.options.allowed).max(MIN_RECOVERY_WAIT));
+        let (finished, limit) = (Instant::now(), if has_waited { Duration::ZERO } else { self.recovery_wait() });
         while !(client.is_current(finished) && client.has_response_since(finished)) && finished.elapsed() < limit {
             std::thread::sleep(Duration::from_millis(10));
         }
