@@ -175,8 +175,11 @@ impl ClientConnection {
                     write_reply(&mut writer, &refusal_reply("this user has read-only access", help)).await
                 }
                 Ok(request) if !user.may_read_secrets && changes_files(&request) => {
-                    write_reply(&mut writer, &refusal_reply("only root may change the files of other nodes", None))
-                        .await
+                    write_reply(
+                        &mut writer,
+                        &refusal_reply("only root may change, compare or test the files of the nodes", None),
+                    )
+                    .await
                 }
                 Ok(Request::Reload { force }) => {
                     let reply = self.send_to_main(|reply_tx| MainRequest::Reload { by: requester(), force, reply_tx });
@@ -308,15 +311,14 @@ fn is_read_only(request: &Request) -> bool {
 }
 
 /// Returns true for the requests of `hearth apply`. They change files on other nodes, which is equivalent to root
-/// access on every node. The probes and tests of a drill change nothing, and a reload does less than a restart.
+/// access on every node. The probe of a drill only connects to a virtual IP, and a reload does less than a restart.
 fn changes_files(request: &Request) -> bool {
     match request {
         Request::AsDrill { order } => changes_files(order),
         Request::Change { change } => !matches!(change.source, ChangeSource::Resources { .. }),
-        Request::Files { operation, .. } => !matches!(
-            **operation,
-            FileOperation::ProbeGroup(..) | FileOperation::TestReadiness | FileOperation::ReloadService(_)
-        ),
+        Request::Files { operation, .. } => {
+            !matches!(**operation, FileOperation::ProbeGroup(..) | FileOperation::ReloadService(_))
+        }
         _ => matches!(request, Request::CommitVersion { .. }),
     }
 }
