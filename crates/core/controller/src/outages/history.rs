@@ -82,8 +82,14 @@ impl Outage {
         self.is_incomplete || self.is_unobserved()
     }
 
+    /// Returns true if two records describe the same time. An estimate begins where the last record ends, and earlier releases
+    /// have stored records without a duration.
     pub(super) fn overlaps(&self, other: &Outage) -> bool {
-        self.from_ms == other.from_ms || (other.to_ms > Some(self.from_ms) && self.to_ms > Some(other.from_ms))
+        let precedes = |first: &Outage, next: &Outage| {
+            first.to_ms == Some(first.from_ms) && next.to_ms != first.to_ms && next.is_estimate()
+        };
+        (self.from_ms == other.from_ms && !precedes(self, other) && !precedes(other, self))
+            || (other.to_ms > Some(self.from_ms) && self.to_ms > Some(other.from_ms))
     }
 
     /// Returns true if this record makes the `published` one redundant. Only an estimate gives way, and a crash loop grows.
@@ -190,5 +196,20 @@ pub(crate) fn availability(group: &GroupId, since_ms: u64, outages: &[&Outage], 
         month: uptime_ratio(30),
         year: uptime_ratio(365),
         outages: outages.iter().rev().take(MAX_REPORTED_OUTAGES).map(|outage| outage.view()).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Harm: the blackout that follows an upgrade takes the place of the last stored outage.
+    #[test]
+    fn an_estimate_does_not_replace_the_record_at_whose_end_it_begins() {
+        let stored = Outage { from_ms: 1000, to_ms: Some(1000), cause: "move by root".into(), ..Outage::default() };
+        let blackout = |to_ms| Outage { from_ms: 1000, to_ms: Some(to_ms), is_incomplete: true, ..Outage::default() };
+        let mut history = GroupHistory { outages: vec![stored.clone()], ..GroupHistory::default() };
+        assert!(history.append(blackout(5000), 9000) && !history.append(blackout(6000), 9000));
+        assert_eq!(history.outages, [stored, blackout(6000)]);
     }
 }

@@ -156,7 +156,9 @@ impl Outages {
         let track = self.groups.entry(id.clone()).or_default();
 
         if let Some(node) = running_on {
-            if node == cluster.local() && (!is_current || is_unlogged) && track.served.iter().any(is_stopped_here) {
+            // A daemon that has not joined yet has stopped nothing. What it finds stopped has been down since before its start.
+            let may_have_stopped = self.current_at.is_some() && (!is_current || is_unlogged);
+            if node == cluster.local() && may_have_stopped && track.served.iter().any(is_stopped_here) {
                 if !self.incidents.contains_key(id) {
                     self.interrupt(cluster, id, node, Interruption::Other, now);
                     self.incidents.get_mut(id)?.is_unlogged = true;

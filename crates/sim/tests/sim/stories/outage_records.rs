@@ -3,7 +3,7 @@
 use crate::seed_search::find_failing_seeds;
 use crate::stories::cluster::{A, B, IP, TestCluster, address, group, ms, script};
 use hearth_api::{OutageView, Request};
-use hearth_controller::Output;
+use hearth_controller::{Input, Output};
 use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::LinkKind;
 use hearth_sim::swarm::draw_outages;
@@ -232,6 +232,25 @@ fn a_blackout_is_one_estimated_outage() {
         "{:?}",
         outages(&cluster)
     );
+}
+
+/// Harm: a blackout of days is recorded as the moment in which the booted owner waited for its peer.
+#[test]
+fn resources_that_a_booted_node_finds_stopped_do_not_date_the_blackout() {
+    let mut cluster = recording_pair(|_| {});
+    [A, B].into_iter().for_each(|node| cluster.power_off(node));
+    cluster.run(ms(30_000));
+    let history = cluster.site.hosts[A].outage_history.clone();
+    cluster.start(A);
+    cluster.run(ms(100));
+    // This examines the groups again after their probes, as a change of the demands does.
+    cluster.feed_input(A, Input::OutageHistory(history));
+    cluster.start(B);
+    cluster.run(ms(8000));
+    for node in [A, B] {
+        let outages = &cluster.status(node).availability[0].outages;
+        assert!(matches!(&outages[..], [outage] if outage.took_ms > Some(30_000)), "{outages:?}");
+    }
 }
 
 /// Harm: the node that stopped first counts the hours in which its peer was serving as an outage.
