@@ -392,7 +392,9 @@ fn a_check_with_nothing_to_restart_moves_the_group() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn both_nodes_report_that_a_restarted_service_is_waiting_for_its_check() {
-    let testbed = new_pair(&format!("10.77.0.50/24/eth0 server::one check::{HEALTH_CHECK}"), "monitor 100ms check\n");
+    // Without the operator's timeout, the group would move to b at once (R-TAKE-23).
+    let settings = "monitor 100ms check\ntimeout start 60s check\n";
+    let testbed = new_pair(&format!("10.77.0.50/24/eth0 server::one check::{HEALTH_CHECK}"), settings);
     let testbed = testbed.start_all();
     set_flag(&testbed, "a", "sick", true);
     for node in ["a", "b"] {
