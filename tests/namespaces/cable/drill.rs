@@ -265,6 +265,24 @@ fn drill_moves_a_group_back_whose_check_does_not_pass() {
     testbed.wait_until_settled("a");
 }
 
+/// Harm: a service that needs some seconds to warm up fails every drill, whatever the operator allows.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn drill_waits_for_a_slow_check_as_long_as_allowed() {
+    // The check passes on b from 7 s after its first attempt.
+    let check = "#!/bin/sh\n[ -e /run/cold ] || exit 0\n[ -s /run/cold ] || date +%s >/run/cold\n\
+        [ $(($(date +%s) - $(cat /run/cold))) -ge 7 ]\n";
+    let files = ConfigFiles {
+        haresources: "a 10.77.0.50/24/eth0 check::/mnt/ha.d/resource.d/warm\n".into(),
+        scripts: vec![("warm".into(), check.into())],
+        ..ConfigFiles::default()
+    };
+    let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
+    testbed.cluster.lab.host("b").unwrap().run(&["touch", "/run/cold"]).unwrap();
+    let output = run_drill(&testbed, &["--allowed", "30000"]);
+    assert!(output.status.success(), "{output:?}");
+}
+
 /// Harm: a drill that cuts the only heartbeat path causes split-brain.
 #[test]
 #[ignore = "needs root: ./run test"]

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The error of a move whose check has not passed on this node within the allowed time.
+/// The error of a move whose check has not passed within the allowed time. It holds the name of the new node.
 #[derive(Debug)]
 pub(super) struct CheckFails(String);
 
@@ -43,8 +43,9 @@ impl Drill<'_> {
         std::thread::spawn(move || drop(sender.send(send_command(&socket, &request))));
         let mut waiting_since = None;
         loop {
-            if let Ok(result) = result.recv_timeout(STATUS_INTERVAL) {
-                return result;
+            match result.recv_timeout(STATUS_INTERVAL) {
+                Err(mpsc::RecvTimeoutError::Timeout) => {}
+                result => return result?,
             }
             let node = self.node_awaiting_checks();
             waiting_since = node.as_ref().map(|_| waiting_since.unwrap_or_else(Instant::now));

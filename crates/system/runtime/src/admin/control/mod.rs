@@ -310,8 +310,9 @@ fn is_read_only(request: &Request) -> bool {
         || matches!(request, Request::History { .. })
 }
 
-/// Returns true for the requests of `hearth apply`. They change files on other nodes, which is equivalent to root
-/// access on every node. The probe of a drill only connects to a virtual IP, and a reload does less than a restart.
+/// Returns true for the requests of `hearth apply`, `hearth sync` and `hearth drill --dry-run`. They change files or run programs
+/// on other nodes, which is equivalent to root access on every node. The probe of a drill only connects to a virtual IP,
+/// and a reload does less than a restart.
 fn changes_files(request: &Request) -> bool {
     match request {
         Request::AsDrill { order } => changes_files(order),
