@@ -7,7 +7,8 @@ use hearth_recording::Replay;
 use hearth_types::{Incarnation, NodeIdentity};
 use std::fs::OpenOptions;
 
-const RING_BYTES: u64 = 64 << 10;
+/// An eighth of this holds a checkpoint of the test's node, as it does in the smallest ring of a real one.
+const RING_BYTES: u64 = 160 << 10;
 
 fn default_start() -> Start {
     start_with_resources("")
@@ -40,8 +41,8 @@ fn start_with_resources(haresources: &str) -> Start {
     }
 }
 
-/// Feeds `inputs` deadlines to a node that receives no packets. Waits for the recorder, because a test produces inputs
-/// faster than any network.
+/// Feeds `inputs` deadlines to a node that receives no packets. Waits for the writer after each, because a test
+/// produces inputs faster than any network, and a full queue would lose some.
 fn feed_inputs(recorder: &mut Recorder, controller: &mut Controller, mut now: Timestamp, inputs: usize) -> Timestamp {
     for _ in 0..inputs {
         now = controller.next_deadline().map_or(now, |(at, _)| at.max(now));
@@ -51,9 +52,10 @@ fn feed_inputs(recorder: &mut Recorder, controller: &mut Controller, mut now: Ti
         controller.handle(now, input.clone(), &mut out);
         recorder.record(now, input, &out);
         recorder.flush_if_due(now);
-        while recorder.lost_inputs > 0 {
+        let deadline = Instant::now() + FINISH_TIMEOUT * 60;
+        while recorder.queued_commands.load(Ordering::Relaxed) > QUEUE_CAPACITY / 2 {
+            assert!(Instant::now() < deadline, "the writer does not empty its queue");
             std::thread::yield_now();
-            recorder.flush();
         }
     }
     now
@@ -114,8 +116,7 @@ fn the_ring_stays_within_its_size_and_every_part_can_be_replayed() {
     assert!(files.iter().map(Vec::len).sum::<usize>() < RING_BYTES as usize);
     for file in &files {
         let (count, agrees, missing) = replay_summary(file);
-        // A part can consist of a gap only, if the writer was behind when the part began.
-        assert!(count + missing > 0 && agrees, "{count} inputs, {missing} missing, agrees: {agrees}");
+        assert!(missing == 0 && agrees, "{count} inputs, {missing} missing, agrees: {agrees}");
         assert!(!file.windows(6).any(|window| window == b"hidden"));
     }
 
@@ -167,7 +168,7 @@ fn a_sync_before_a_reset_writes_the_inputs_and_never_waits_for_a_hung_writer() {
     let (command_tx, command_rx) = mpsc::sync_channel(QUEUE_CAPACITY);
     recorder.commands = command_tx;
     for _ in 0..QUEUE_CAPACITY {
-        feed_inputs(&mut recorder, &mut controller, now, 1);
+        recorder.record(now, Input::Deadline, &[]);
         recorder.flush();
     }
     let (done, all_done) = mpsc::channel();
