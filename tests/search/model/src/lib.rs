@@ -7,10 +7,12 @@
 //! that may occur. The output is a [`SearchResult`]: the number of states and, if there is one, the shortest trace to
 //! two owners, which [`format_trace`] prints. A search that finds no violation has visited every reachable state.
 //!
-//! [`pair`] is a separate model for two nodes, and [`survivor`] one for a node without a majority.
+//! [`pair`] is a separate model for two nodes, [`survivor`] one for a node without a majority, and [`in_sync`] one for
+//! the promotion of a replicated resource.
 
 pub mod cluster_state;
 pub mod condition;
+pub mod in_sync;
 mod leases;
 pub mod pair;
 mod replicated_log;

@@ -1,6 +1,7 @@
 //! The program of `./run model`. It runs the full searches, then omits one condition at a time and prints the resulting
 //! violations.
 
+use hearth_model::in_sync::{InSyncModel, Safeguard};
 use hearth_model::{Condition, Rules, format_trace, pair};
 use std::process::ExitCode;
 use std::time::Instant;
@@ -8,6 +9,7 @@ use std::time::Instant;
 fn main() -> ExitCode {
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let mut passed = check_pair_model(threads);
+    passed &= check_in_sync_model();
 
     let full = Rules::full();
     let searches = [
@@ -86,6 +88,31 @@ fn check_pair_model(threads: usize) -> bool {
         let name = world.name.clone();
         let violation = world.search(1).violation;
         println!("  {name}:\n      {}", violation.as_deref().unwrap_or("NO VIOLATION"));
+        passed &= violation.is_some();
+    }
+    passed
+}
+
+/// Reports every search of the in-sync model. Returns true if each has the expected result.
+fn check_in_sync_model() -> bool {
+    let mut passed = true;
+    println!("\nThe in-sync set:");
+    for (name, model) in InSyncModel::full_searches() {
+        let started_at = Instant::now();
+        let outcome = model.search();
+        let verdict = outcome.violation.as_ref().map_or("holds".to_owned(), |found| format!("VIOLATED: {found:?}"));
+        println!("  {name}: {} states, {verdict} ({:.1} s)", outcome.states, started_at.elapsed().as_secs_f32());
+        outcome.unreached_milestones.iter().for_each(|situation| println!("    NEVER SEEN: {situation}"));
+        passed &= outcome.violation.is_none() && outcome.unreached_milestones.is_empty();
+    }
+
+    println!("\nWithout one safeguard of the in-sync set, a short trace to a violation:");
+    for safeguard in Safeguard::ALL {
+        let violation = InSyncModel::without(safeguard).search().violation;
+        match &violation {
+            Some((property, trace)) => println!("  {safeguard:?} (\"{property}\"):\n      {trace:?}"),
+            None => println!("  {safeguard:?}:\n      NO VIOLATION"),
+        }
         passed &= violation.is_some();
     }
     passed
