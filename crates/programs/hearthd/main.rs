@@ -28,6 +28,11 @@ fn main() -> ExitCode {
             return if error.use_stderr() { EXIT_USAGE.into() } else { ExitCode::SUCCESS };
         }
     };
+    if !options.replica_driver.is_empty() {
+        hearth_runtime::reset_to_service_defaults();
+        let result = hearth_postgres::run_driver(&options.node.unwrap_or_default(), options.replica_driver);
+        return result.map_or_else(|error| report_failure(&format!("{error:#}")), |()| ExitCode::SUCCESS);
+    }
     if options.supervise { run_supervisor() } else { run_daemon(options) }
 }
 

@@ -35,6 +35,9 @@ pub(crate) struct Options {
     /// Run as the director for the virtual servers in FILE (ldirectord.cf); used internally by hearthd
     #[arg(long, value_name = "FILE", conflicts_with_all = ["supervise", "supervised", "check"])]
     pub(crate) director: Option<String>,
+    /// Run as the driver of the replicated resource with these arguments; used internally by hearthd
+    #[arg(long, value_name = "ARGUMENT", num_args = 2.., hide = true, requires = "node")]
+    pub(crate) replica_driver: Vec<String>,
     /// Check the files, print errors and notes, and start nothing
     #[arg(long, conflicts_with = "supervise")]
     pub(crate) check: bool,

@@ -110,7 +110,11 @@ impl Simulator {
             Output::InstallVersion { version, base } => self.begin_installation(node, version, base),
             Output::ConfigureGate { resources } => self.find_other_interfaces(node, &resources),
             // `execute_duty` and `offer` have handled these.
-            Output::RunChecks { .. } | Output::Notify(_) | Output::MembersStopped(_) | Output::Persist { .. } => {}
+            Output::Replicate { .. }
+            | Output::RunChecks { .. }
+            | Output::Notify(_)
+            | Output::MembersStopped(_)
+            | Output::Persist { .. } => {}
             // These outputs need no simulation: the simulated kernel needs no setup, and the simulated drivers fetch
             // files from each other directly.
             Output::AdoptAddresses { .. } | Output::Announce { .. } | Output::FromPeer { .. } => {}

@@ -68,6 +68,13 @@ pub enum Request {
         #[serde(default)]
         delay_ms: u64,
     },
+    /// Makes a node the primary of a replicated resource, although it may lack acknowledged writes.
+    Promote {
+        /// The id of the resource.
+        resource: String,
+        /// The new primary.
+        node: String,
+    },
     /// Ends the quarantine of a node, or clears the failures of a resource.
     Release {
         /// The name of the node, group or resource to release.

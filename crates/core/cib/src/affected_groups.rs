@@ -18,6 +18,7 @@ impl ClusterState {
             || self.maintenance != old.maintenance
             || self.graph != old.graph
             || self.overrides != old.overrides
+            || self.in_sync != old.in_sync
             || self.wire_version != old.wire_version
             || self.harmful_starts().count() != old.harmful_starts().count()
             || !same_nodes

@@ -105,6 +105,13 @@ impl ClusterState {
             Entry::FailureExpired { resource, node, action, index } => {
                 self.expire_failure(resource, node, *action, *index)
             }
+            Entry::InSync { resource, node, incarnation, epoch, update } => {
+                self.update_in_sync_set(resource, (node, *incarnation, epoch), update)
+            }
+            Entry::Promote { request, resource, node, .. } => {
+                self.record_request(request)?;
+                self.force_promotion(resource, node)
+            }
             Entry::RaiseWireVersion { version, support } => self.raise_wire_version(*version, support),
             Entry::Clear { request, subject } => {
                 self.record_request(request)?;

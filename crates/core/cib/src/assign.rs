@@ -95,6 +95,7 @@ impl ClusterState {
             return Err(Rejection::InMaintenance { group: id.clone() });
         }
         self.maintenance.interrupted_groups.remove(id);
+        self.promote_replicas(&group, node)?;
 
         // A fault has forced the group onto a node that the requested placement does not allow, so remove the
         // placement. Otherwise the group would move back each time a cable is reconnected.

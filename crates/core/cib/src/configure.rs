@@ -28,6 +28,7 @@ impl ClusterState {
         self.drop_obsolete_limits();
         self.carry_over_overrides(&before);
         self.complete_abandoned_restarts();
+        self.configure_in_sync_sets();
 
         self.update_crm_file(digest);
         self.remember_replaced_digest(digest);

@@ -69,6 +69,7 @@ impl ClusterState {
         // Failures from before the node rejoined are obsolete, so the resources may be tried there again.
         self.failures.retain(|(_, failed_on, _), _| failed_on != name);
         self.abort_migrations_of(name);
+        self.expect_stamps(name);
         self.record_change(ChangeKind::Joined, &[&name]);
         Ok(())
     }

@@ -98,6 +98,10 @@ pub enum Rejection {
     ConcurrentChange,
     #[error("the move of {group} has already ended or was replaced (R-TAKE-15)")]
     PlacementReplaced { group: GroupId },
+    #[error("{node} may lack acknowledged writes of {resource}, so it must not be promoted (R-SYNC-3)")]
+    NotInSync { resource: ResourceId, node: NodeName },
+    #[error("the change of the in-sync set from {node} is outdated (R-SYNC-2)")]
+    StaleInSync { node: NodeName },
     #[error("a batch inside a batch (R-LEDGER-1)")]
     NestedBatch,
 }

@@ -281,6 +281,9 @@ pub struct ClusterState {
     /// The history of the configuration.
     #[serde(default, skip_serializing_if = "crate::Versions::is_empty")]
     pub versions: crate::Versions,
+    /// The nodes that have every acknowledged write, for each replicated resource (R-SYNC-1).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub in_sync: BTreeMap<ResourceId, crate::InSyncSet>,
 }
 
 impl ClusterState {
@@ -315,6 +318,7 @@ impl ClusterState {
             graph: None,
             action_forecasts: Table::new(),
             versions: crate::Versions::default(),
+            in_sync: BTreeMap::new(),
         }
     }
 

@@ -33,6 +33,7 @@ impl ClusterState {
         }
 
         self.wire_version = version;
+        self.configure_in_sync_sets();
         self.record_change(ChangeKind::ProtocolRaised, &[&version]);
         Ok(())
     }

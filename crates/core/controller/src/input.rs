@@ -288,6 +288,13 @@ pub enum Input {
     },
     /// The driver has changed shared files, or has reloaded a service, as the text describes.
     FilesChanged(String),
+    /// The state of the local server of a replicated resource has changed.
+    Replication {
+        /// The replicated resource.
+        resource: ResourceId,
+        /// The new state.
+        report: Box<hearth_types::replication::ReplicationReport>,
+    },
     /// A call of [`Output::Notify`] has failed.
     HookFailed {
         /// The path of the hook program.

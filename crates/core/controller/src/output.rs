@@ -205,6 +205,14 @@ pub enum Output {
         /// The checks, keyed by their text in haresources.
         checks: BTreeMap<String, hearth_types::resource::check::CheckSchedule>,
     },
+    /// Give the local server of a replicated resource this duty, and report each change of its state as
+    /// [`Input::Replication`].
+    Replicate {
+        /// The replicated resource.
+        resource: Box<hearth_types::ResourceSpec>,
+        /// The duty, which replaces the previous one.
+        duty: Box<hearth_types::replication::ReplicationDuty>,
+    },
     /// Call the hooks of a group, after all earlier calls. A failure is reported as [`Input::HookFailed`].
     Notify(Box<crate::HookNotification>),
     /// Compute a placement on another thread, and then send [`Input::Planned`].

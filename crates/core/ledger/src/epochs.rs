@@ -4,7 +4,7 @@ use crate::durable::NextEpoch;
 use crate::message::{JoinRequest, LogMessage};
 use crate::replicated_log::{EpochRelation, ReplicatedLog};
 use hearth_cib::{ClusterState, Entry, Voter};
-use hearth_types::{EpochName, NodeName, PermitKind};
+use hearth_types::{EpochName, Incarnation, NodeName, PermitKind};
 
 impl ReplicatedLog {
     /// Returns how a peer's epoch, given with its lineage, relates to this node's epoch.
@@ -102,8 +102,8 @@ impl ReplicatedLog {
     /// Starts an epoch in which this node is the only voter (R-LEDGER-5). The caller must hold the permit.
     ///
     /// Every entry and stop-sign that this node has accepted is treated as decided. `entries` become the first entries
-    /// of the new epoch.
-    pub fn force_epoch(&mut self, permit: PermitKind, entries: Vec<Entry>) {
+    /// of the new epoch. `incarnation` is that of this daemon.
+    pub fn force_epoch(&mut self, permit: PermitKind, incarnation: Incarnation, entries: Vec<Entry>) {
         self.apply_decided();
         self.apply_accepted();
 
@@ -119,6 +119,16 @@ impl ReplicatedLog {
                 ..ClusterState::new(name, vec![local_voter])
             }),
             Some(mut state) => {
+                // No other node can have changed an in-sync set if it needed this node's vote, has never fenced this node,
+                // and is now off (R-SYNC-4).
+                let has_seen_all_changes = matches!(permit, PermitKind::Fenced | PermitKind::Resigned)
+                    && !state.has_leases()
+                    && state.voters.contains(&local_voter)
+                    && state.nodes.get(&local_voter.name).is_some_and(|node| node.incarnation == incarnation);
+                if !has_seen_all_changes {
+                    state.recover_in_sync_sets();
+                }
+
                 let entry = Entry::Epoch { name, voters: vec![local_voter], permit: Some(permit) };
                 if state.apply(state.applied.next(), &entry).is_err() {
                     return;

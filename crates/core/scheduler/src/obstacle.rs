@@ -32,6 +32,10 @@ pub enum Obstacle {
     AddressConflict(String),
     /// The provider of a virtual IP makes another node a better owner, as described.
     Provider(String),
+    /// The node may lack acknowledged writes of a replicated resource (R-SYNC-3).
+    NotInSync,
+    /// The node has joined, and has not found the data of a replicated resource yet.
+    DataUnreported,
     /// This member has failed on the node, with this output.
     Failure(ResourceId, FailureEffect, String),
 }
@@ -64,7 +68,7 @@ impl Obstacle {
             Obstacle::State(Condition::Witness | Condition::NotAllowed) => Cause::Witness,
             Obstacle::State(Condition::ShuttingDown) => Cause::Leaving,
             Obstacle::State(Condition::Standby) => Cause::Standby,
-            Obstacle::CheckFails(..) => Cause::Wished,
+            Obstacle::CheckFails(..) | Obstacle::NotInSync => Cause::Wished,
             Obstacle::NoLink(_) | Obstacle::UnstableLink(_) | Obstacle::AddressConflict(_) => Cause::Carrier,
             Obstacle::Failure(_, Start, _) => Cause::StartFailed,
             Obstacle::Failure(_, Permanent | Repeated(_) | Standby, _) | Obstacle::Provider(_) => Cause::MonitorFailed,
@@ -135,6 +139,8 @@ impl fmt::Display for Obstacle {
                 return write!(f, "{} {check}{}", Condition::CheckFails, failure_suffix(output));
             }
             Obstacle::CheckPending(check) => return write!(f, "{} {check} yet", Condition::CheckPending),
+            Obstacle::NotInSync => return Condition::NotInSync.fmt(f),
+            Obstacle::DataUnreported => return f.write_str("has not found its copy of the data"),
             Obstacle::NoLink(id) => return write!(f, "{} {id}", Condition::NoLink),
             Obstacle::UnstableLink(id) => return write!(f, "{} {id}", Condition::UnstableLink),
             Obstacle::LacksAgent(agent) => return write!(f, "{} {agent}", Condition::LacksAgent),

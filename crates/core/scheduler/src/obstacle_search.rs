@@ -88,10 +88,28 @@ pub(crate) fn obstacle_for_group(
     if view.fence_targets.contains(name) && !is_owner() {
         return Some(Obstacle::State(Condition::FenceTarget));
     }
-    unmet_check(state, view, group, name)
+    replication_obstacle(state, group, name)
+        .or_else(|| unmet_check(state, view, group, name))
         .or_else(|| group_obstacle(state, view, group, name))
         .or_else(|| provider_obstacle(state, view, group, name))
         .or_else(|| general.soft.clone())
+}
+
+/// Returns an obstacle if a node must not become the primary of one of the group's replicated resources. A primary that is
+/// running keeps its role while the set is unknown, because it still waits for all of its replicas.
+fn replication_obstacle(state: &ClusterState, group: &GroupSpec, name: &NodeName) -> Option<Obstacle> {
+    group.replicated().find_map(|spec| {
+        let Some(set) = state.in_sync.get(&spec.id) else { return Some(Obstacle::NotInSync) };
+        let is_assigned = state.assignment_for(&spec.id, name).is_some();
+        let is_primary = set.primary.as_ref() == Some(name);
+        if is_assigned && state.is_started(&spec.id, name) && (set.is_recovering || is_primary) {
+            None
+        } else if set.is_recovering || !set.members.contains(name) {
+            Some(Obstacle::NotInSync)
+        } else {
+            set.unreported.contains(name).then_some(Obstacle::DataUnreported)
+        }
+    })
 }
 
 /// Returns an obstacle if the provider of one of the group's virtual IPs makes another node a better owner. Like

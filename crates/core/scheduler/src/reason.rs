@@ -38,6 +38,7 @@ pub enum Condition {
     NoLink,
     UnstableLink,
     LacksAgent,
+    NotInSync,
 }
 
 impl Condition {
@@ -149,6 +150,7 @@ const CONDITION_SPELLINGS: &[(Condition, &[&str], &str)] = &[
     (Condition::NoLink, &["has no link for", "has no carrier for"], "had no link for"),
     (Condition::UnstableLink, &["has a recently flapping link for"], "had a flapping link for"),
     (Condition::LacksAgent, &["lacks"], "lacked"),
+    (Condition::NotInSync, &["is not in sync"], "was not in sync"),
 ];
 
 /// Returns the offset of the next clause. Parentheses quote an agent's output, so they contain no clause.

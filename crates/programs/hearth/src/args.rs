@@ -136,6 +136,10 @@ pub(crate) enum Command {
     Apply(crate::apply::ApplyOptions),
     /// Show how the files of a service differ, and copy those of this node to the others
     Sync(crate::sync::SyncOptions),
+    /// Force a node to become the primary of a replicated database, even if it lacks writes
+    Promote(crate::replication::PromoteOptions),
+    /// Copy a replicated database from its primary to this node, and keep the old data
+    Rebuild(crate::replication::RebuildOptions),
     /// Return all nodes to an earlier version of the configuration
     Rollback(crate::apply::RollbackOptions),
     /// List the versions of the configuration, or show what one of them changed
@@ -236,7 +240,7 @@ pub(crate) const EVERYDAY_COMMANDS: &[&str] =
 /// All other commands, by task.
 pub(crate) const COMMANDS_BY_TASK: &[(&str, &[&str])] = &[
     ("Observe", &["list", "owns", "monitor", "web", "alert", "report", "replay"]),
-    ("Operate", &["resource", "sync", "stop", "fence", "lvs"]),
+    ("Operate", &["resource", "sync", "promote", "rebuild", "stop", "fence", "lvs"]),
     ("Configure", &["history", "rollback", "reload", "key", "agents", "configure", "simulate"]),
     ("Set up", &["setup", "disk", "realserver", "demo", "man", "completions"]),
     ("Migrate", &["import", "migrate"]),

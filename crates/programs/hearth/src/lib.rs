@@ -42,6 +42,7 @@ mod past_events;
 mod plan;
 mod remote;
 mod replay;
+mod replication;
 mod report;
 mod roll;
 mod setup;
@@ -215,6 +216,8 @@ fn dispatch_command(command: Command, socket: &Path) -> Result<Exit, CliError> {
         Command::Agents(options) => catalog::run(&options, &style),
         Command::Check(options) => check::run(&options, &style),
         Command::Apply(options) => apply::apply_config(socket, &options),
+        Command::Promote(options) => replication::promote(socket, &options),
+        Command::Rebuild(options) => replication::rebuild(socket, &options),
         Command::Sync(options) => sync::run(socket, &options),
         Command::Rollback(options) => apply::roll_back_config(socket, &options),
         Command::History(options) => apply::show_history(socket, &options, &style),

@@ -159,6 +159,8 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     data::apply_declarations((&mut groups, &names), &file.data, rules.model(), [&mut ha_cf_report, &mut crm_report]);
     stateless::check_no_quorum(&groups, file.no_quorum_span.as_ref(), &mut ha_cf_report);
 
+    haresources::replicated::check_cluster(&groups, &file.cluster, &mut ha_cf_report);
+
     let has_device = file.cluster.fencing.is_configured();
     let text = sources.ha_cf.as_deref().unwrap_or("");
     let from_crm = failure::crm::failure_options(rules.model(), &groups, &mut crm_report);

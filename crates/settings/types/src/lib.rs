@@ -26,6 +26,7 @@ mod node_fact;
 pub mod op;
 pub mod output;
 mod readiness;
+pub mod replication;
 pub mod resource;
 pub mod shell;
 pub mod spelling;
@@ -61,4 +62,6 @@ pub const OLDEST_WIRE_VERSION: u8 = 1;
 /// The oldest wire version with which a cluster runs, which is that of the previous release.
 pub const BASELINE_WIRE_VERSION: u8 = 8;
 /// The newest wire version that this code reads and writes.
-pub const NEWEST_WIRE_VERSION: u8 = 8;
+pub const NEWEST_WIRE_VERSION: u8 = 9;
+/// The wire version that adds the in-sync sets. A cluster switches to it only when it has a replicated resource.
+pub const REPLICATION_WIRE_VERSION: u8 = 9;

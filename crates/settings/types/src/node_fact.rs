@@ -29,6 +29,10 @@ pub enum NodeFact<'a> {
     Delayed(&'a str),
     /// The package manager has stopped a service of this group. The value is `yes`.
     Upgrading(&'a str),
+    /// The state of the node's server for this replicated resource.
+    Server(&'a str),
+    /// On the primary of this resource: its connected replicas, each with `=` and its lag in bytes.
+    Lag(&'a str),
     /// A script of this group cannot be run. The value is the error.
     BrokenScript(&'a str),
     /// Fence devices are failing. The value is the affected nodes or `*`, a colon, and one failing device.
@@ -91,6 +95,8 @@ impl<'a> NodeFact<'a> {
             Some(("start-blocked", group)) => NodeFact::StartBlocked(group),
             Some(("delayed", group)) => NodeFact::Delayed(group),
             Some(("upgrading", group)) => NodeFact::Upgrading(group),
+            Some(("server", resource)) => NodeFact::Server(resource),
+            Some(("lag", resource)) => NodeFact::Lag(resource),
             Some(("broken-script", group)) => NodeFact::BrokenScript(group),
             Some(("assigned", ip)) => NodeFact::Provider(ip.parse().ok()?),
             Some(("probe", port)) => NodeFact::ProbePort(port.parse().ok()?),
@@ -126,6 +132,8 @@ impl<'a> NodeFact<'a> {
             NodeFact::StartBlocked(group) => format!("start-blocked::{group}"),
             NodeFact::Delayed(group) => format!("delayed::{group}"),
             NodeFact::Upgrading(group) => format!("upgrading::{group}"),
+            NodeFact::Server(resource) => format!("server::{resource}"),
+            NodeFact::Lag(resource) => format!("lag::{resource}"),
             NodeFact::BrokenScript(group) => format!("broken-script::{group}"),
             NodeFact::Provider(ip) => format!("assigned::{ip}"),
             NodeFact::ProbePort(port) => format!("probe::{port}"),
@@ -145,7 +153,8 @@ mod tests {
         let stored = "unready::a::b readiness-unknown start-failed::db start-blocked::web delayed::web broken-script::web \
             cannot-fence cannot-lock-disk no-carrier link-settling quarantines local-settings reloading fence-turn \
             assigned::2001:db8::1 probe::8080 anycast::192.0.2.1 unusable-files no-reserve disabled-at-boot \
-            path-fails::web unreachable::web upgrading::web older-files::web other-files::web unrepaired::check::web:80";
+            path-fails::web unreachable::web upgrading::web older-files::web other-files::web unrepaired::check::web:80 \
+            server::replicated::postgresql::/db lag::replicated::postgresql::/db";
         for name in stored.split(' ') {
             assert_eq!(NodeFact::parse(name).map(NodeFact::name).as_deref(), Some(name));
         }

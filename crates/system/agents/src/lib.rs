@@ -35,6 +35,7 @@ pub mod provider;
 mod queue;
 pub mod readiness;
 pub mod reason_filter;
+pub mod replication;
 pub mod runner;
 pub mod script;
 mod sys;

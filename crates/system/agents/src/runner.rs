@@ -4,6 +4,7 @@ use crate::cancel::Cancel;
 use crate::driver::Driver;
 use crate::exit_watch::{ExitCallback, ExitWatcher};
 use crate::queue::OperationQueue;
+use crate::replication::ReplicationDrivers;
 use crate::script::time_limit::LONG_LIMIT;
 use crate::script::{self, PackageManager, Scripts};
 use crate::{address, check, filesystem};
@@ -32,6 +33,7 @@ pub struct Agents {
     /// The policy of every configured mount, by mount point.
     mounts: BTreeMap<PathBuf, MountPolicy>,
     packages: Option<PackageManager>,
+    replication: Option<Arc<ReplicationDrivers>>,
 }
 
 impl Agents {
@@ -45,6 +47,7 @@ impl Agents {
             on_wait: Box::new(|_, _| {}),
             mounts: BTreeMap::new(),
             packages: None,
+            replication: None,
         }
     }
 
@@ -62,6 +65,11 @@ impl Agents {
     /// Makes monitors pass while the package manager has stopped their service.
     pub fn with_package_manager(self, packages: PackageManager) -> Agents {
         Agents { packages: Some(packages), ..self }
+    }
+
+    /// Passes the operations of replicated resources to their drivers.
+    pub fn with_replication(self, drivers: Arc<ReplicationDrivers>) -> Agents {
+        Agents { replication: Some(drivers), ..self }
     }
 
     /// Runs `VirtualMAC` resources natively.
@@ -104,7 +112,7 @@ impl Agents {
     /// the timeout nor in [`OpResult::duration`]. For other resources, the caller must run one operation at a time.
     /// Requires a tokio runtime with time, I/O and signals.
     pub async fn run(&self, request: OpRequest, cancel: Cancel) -> OpResult {
-        if request.resource.kind != ResourceKind::Script {
+        if request.resource.kind != ResourceKind::Script || request.resource.is_replicated() {
             return self.run_unqueued(&request, cancel).await;
         }
 
@@ -121,10 +129,12 @@ impl Agents {
     async fn run_unqueued(&self, request: &OpRequest, mut cancel: Cancel) -> OpResult {
         let started_at = Instant::now();
         let mut remark = None;
-        let exit_watcher = self
-            .exit_watcher
-            .as_ref()
-            .filter(|_| !matches!(Driver::for_resource(&request.resource), Driver::Balance(_) | Driver::VirtualMac(_)));
+        let exit_watcher = self.exit_watcher.as_ref().filter(|_| {
+            !matches!(
+                Driver::for_resource(&request.resource),
+                Driver::Balance(_) | Driver::VirtualMac(_) | Driver::Replicated
+            )
+        });
         if let Some(exit_watcher) = exit_watcher {
             exit_watcher.before_operation(request);
         }
@@ -142,7 +152,11 @@ impl Agents {
         }
         let has_failed =
             request.action == OpAction::Monitor && !matches!(outcome, OpOutcome::Ok | OpOutcome::Cancelled);
-        if let Some(packages) = self.packages.as_ref().filter(|_| request.resource.kind == ResourceKind::Script) {
+        if let Some(packages) = self
+            .packages
+            .as_ref()
+            .filter(|_| request.resource.kind == ResourceKind::Script && !request.resource.is_replicated())
+        {
             let (id, was_excused) = (&request.resource.id, packages.is_awaited_by(&request.resource.id));
             let is_excused = packages.excuses(&self.scripts, request, has_failed).await;
             if is_excused != was_excused {
@@ -223,6 +237,7 @@ impl Agents {
                     self.scripts.unless_hung(request, || filesystem::working_tasks(&mount), Box::pin(start)).await;
                 result.unwrap_or_else(|message| OpOutcome::TimedOut { message })
             }
+            Driver::Replicated => self.run_replicated(request, cancel).await,
             Driver::Check => check::run(&self.scripts, request, cancel, &self.on_wait).await,
             Driver::VirtualMac(spec) => match self.virtual_macs.clone() {
                 Some(agent) => address::run_virtual_mac(agent, request.action, spec).await,
@@ -234,6 +249,21 @@ impl Agents {
             },
             Driver::Script => script::run(&self.scripts, request, cancel, remark).await,
         }
+    }
+
+    async fn run_replicated(&self, request: &OpRequest, cancel: &mut Cancel) -> OpOutcome {
+        let Some(drivers) = &self.replication else {
+            return OpOutcome::Failed { code: None, message: "only hearthd runs replicated resources".into() };
+        };
+        // A start may have to replay much of the log.
+        let is_start = request.action == OpAction::Start;
+        let timeout = if is_start { self.scripts.time_limit(request, LONG_LIMIT) } else { request.timeout };
+        let work = Box::pin(drivers.run(&request.resource, request.id, request.action));
+        let outcome = with_timeout(work, &OpRequest { timeout, ..request.clone() }, "the server", cancel).await;
+        if matches!(outcome, OpOutcome::TimedOut { .. }) {
+            drivers.restart(&request.resource);
+        }
+        outcome
     }
 }
 

@@ -58,6 +58,7 @@ pub use fencing::slots;
 pub use fencing::timeouts::read_fence_timeouts;
 pub use fencing::watchdog::refusal_reason as watchdog_refusal;
 pub use hearth_agents::http;
+pub use hearth_agents::process::reset_to_service_defaults;
 pub use hearth_agents::script::{ActionSupport, CallingConvention, ScriptSource};
 pub use hearth_net::{Gate, GateError, GateMode, NetworkSnapshot, TrafficBlock, looks_like_virtual_ip};
 pub use os::clock;

@@ -145,6 +145,10 @@ pub enum FindingKind {
     ServiceUnreachable { id: String, group: String, owner: String, observer: String, reason: String },
     /// The shared files of a group differ between its owner and another node.
     FilesDiffer { id: String, group: String, node: String, reason: String },
+    /// A node that is online is not in the in-sync set of a group.
+    ReplicaOutOfSync { group: String, replica: crate::ReplicaView },
+    /// No available node is known to have every acknowledged write of a group. `awaited` are the nodes that may have them.
+    NoPromotableNode { group: String, awaited: Vec<String> },
     /// The owner cannot open the port that a load balancer probes.
     ProbePortClosed { port: u16, node: String, error: String },
     /// The nodes that serve an anycast address, and one that has withdrawn it, with the reason.

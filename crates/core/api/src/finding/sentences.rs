@@ -1,12 +1,13 @@
 //! Turns each finding into its sentences: what has happened, what that means for the service, and what to do.
 
 use super::{Absence, FindingKind, GroupDown, UnusableFiles};
-use crate::{FailureView, RunState};
+use crate::{FailureView, ReplicaView, RunState};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt::{self, Display, Formatter};
 use hearth_types::output::summarize_failure;
+use hearth_types::replication::ServerState;
 use hearth_types::shell::quote;
 
 /// The most commands that one remedy lists.
@@ -299,6 +300,15 @@ fn describe_detail(kind: &FindingKind) -> Option<String> {
             "Clients may not reach {group}: its check passes on {owner}, but fails from {observer} ({reason}). Check the firewall \
              and the switch port of {owner}, or move the group. If {observer} is not meant to reach it, point the check at 127.0.0.1."
         ),
+        ReplicaOutOfSync { group, replica } => describe_replica(group, replica),
+        NoPromotableNode { group, awaited } if awaited.is_empty() => format!(
+            "No node is known to have every acknowledged write of {group}. Run `hearth promote NODE` to choose the primary."
+        ),
+        NoPromotableNode { group, awaited } => format!(
+            "No node can be promoted for {group}, because the newest writes may exist only on {}. Bring that data back online, \
+             or run `hearth promote NODE`, which may lose those writes.",
+            join_names(awaited)
+        ),
         ProbePortClosed { port, node, error } => {
             format!("The load balancer will not select {node}: its probe port {port} cannot be opened: {error}.")
         }
@@ -321,6 +331,20 @@ fn describe_detail(kind: &FindingKind) -> Option<String> {
         }
         _ => return None,
     })
+}
+
+fn describe_replica(group: &str, replica: &ReplicaView) -> String {
+    let (node, problem) = (&replica.node, affix(": ", replica.problem.as_ref(), ""));
+    match replica.state {
+        ServerState::NeedsRebuild => {
+            format!(
+                "{node} needs a new copy of {group}{problem}. Run `hearth rebuild` on {node}; it keeps the old data."
+            )
+        }
+        ServerState::Copying => format!("{node} is copying the data of {group}."),
+        _ if replica.problem.is_some() => format!("The server of {group} on {node} has a problem{problem}."),
+        _ => format!("{node} is catching up with {group}, and cannot be promoted yet."),
+    }
 }
 
 fn describe_note(kind: &FindingKind) -> Option<String> {

@@ -4,6 +4,7 @@ mod attribute;
 mod counters;
 mod group;
 mod outage;
+mod replication;
 mod states;
 
 use alloc::string::String;
@@ -14,6 +15,7 @@ pub use attribute::*;
 pub use counters::*;
 pub use group::{GroupHealth, LossView};
 pub use outage::*;
+pub use replication::{ReplicaView, ReplicationView};
 pub use states::{Health, LinkState, NodeState, RunState};
 
 /// All the data that a status command shows. `summary` is the most important field.
@@ -102,6 +104,9 @@ pub struct Status {
     /// this in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directors: Vec<crate::BalanceView>,
+    /// The replicated resources.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replication: Vec<ReplicationView>,
     /// The faults, and the states that commands have caused, in the order of their importance.
     #[serde(default)]
     pub findings: Vec<crate::FindingView>,

@@ -393,6 +393,30 @@ pub enum Entry {
         /// The index of the entry that recorded the newest failure.
         index: Index,
     },
+    /// Changes the in-sync set of a replicated resource (R-SYNC-2, R-SYNC-4). It needs wire version 9.
+    InSync {
+        /// The replicated resource.
+        resource: ResourceId,
+        /// The author of the change.
+        node: NodeName,
+        /// The author's incarnation.
+        incarnation: Incarnation,
+        /// The epoch from whose set the change was derived.
+        epoch: EpochName,
+        /// The change.
+        update: crate::InSyncUpdate,
+    },
+    /// Forces the promotion of a node that may lack acknowledged writes (R-SYNC-5). It needs wire version 9.
+    Promote {
+        /// The id of the request.
+        request: RequestId,
+        /// The replicated resource.
+        resource: ResourceId,
+        /// The new primary.
+        node: NodeName,
+        /// The name of the operator who issued the command.
+        by: String,
+    },
     /// Switches the cluster to the next wire version (R-WIRE-6).
     #[serde(rename = "raise_wire")]
     RaiseWireVersion {

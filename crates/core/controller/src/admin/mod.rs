@@ -6,6 +6,7 @@ pub(crate) mod merge;
 pub(crate) mod move_groups;
 pub(crate) mod node_list;
 pub(crate) mod overrides;
+pub(crate) mod promote;
 mod readiness;
 pub(crate) mod release;
 pub(crate) mod reload;

@@ -132,10 +132,16 @@ impl Replica {
     /// caller must hold `permit`, or both nodes run the resources.
     ///
     /// `fork_weight` is the number of resources that are active here, and `entries` are the epoch's first entries.
-    pub(crate) fn force_epoch(&mut self, permit: PermitKind, fork_weight: u32, entries: Vec<Entry>) {
+    pub(crate) fn force_epoch(
+        &mut self,
+        permit: PermitKind,
+        fork_weight: u32,
+        incarnation: Incarnation,
+        entries: Vec<Entry>,
+    ) {
         self.log.store_note(Note::ForkWeight(fork_weight));
         self.log.store_note(Note::HeardPeer(false));
-        self.log.force_epoch(permit, entries);
+        self.log.force_epoch(permit, incarnation, entries);
     }
 
     /// Leaves the epoch for good, and retains the operators' changes for a merge (R-LEDGER-10).

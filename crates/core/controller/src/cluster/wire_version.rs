@@ -9,10 +9,10 @@
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use hearth_cib::{Entry, VersionSupport};
+use hearth_cib::{ClusterState, Entry, VersionSupport};
 use hearth_ledger::Note;
 use hearth_membership::PeerView;
-use hearth_types::{BASELINE_WIRE_VERSION, NodeName, Timestamp};
+use hearth_types::{BASELINE_WIRE_VERSION, NodeName, REPLICATION_WIRE_VERSION, Timestamp};
 use hearth_wire::{Heartbeat, OLDEST_VERSION};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -220,11 +220,20 @@ impl Cluster {
         (heartbeat.incarnation == state.nodes.get(name)?.incarnation).then_some(heartbeat.supported_versions.1)
     }
 
+    /// Returns false if the cluster has no use for a protocol version. It can then still return to the previous release.
+    fn needs_version(&self, version: u8) -> bool {
+        version != REPLICATION_WIRE_VERSION || self.cluster_state().is_some_and(ClusterState::has_replicated_resources)
+    }
+
     /// Returns a status note that explains why the protocol version has not been raised.
     pub(crate) fn wire_version_note(&self) -> Option<String> {
         let (used, newest) = (self.version_in_use(), self.supported_versions().1);
-        let mut others =
-            self.cluster_state().filter(|_| used < newest)?.nodes.keys().filter(|name| **name != self.local);
+        let mut others = self
+            .cluster_state()
+            .filter(|_| used < newest && self.needs_version(newest))?
+            .nodes
+            .keys()
+            .filter(|name| **name != self.local);
         let name = others.find(|name| self.member_newest_version(name).is_none_or(|version| version <= used))?;
         Some(format!(
             "Protocol version {used} is in use; this node supports {newest}, which will be used as soon as {name} is a \
@@ -296,7 +305,8 @@ impl Cluster {
         let version = self.version_in_use().saturating_add(1);
         // A node that has been seen with an older release must be able to join.
         let is_older = |(newest, _): &(u8, Timestamp)| *newest < version;
-        if !self.supports_version(version) || self.wire_versions.peer_max_version.values().any(is_older) {
+        let is_wanted = self.supports_version(version) && self.needs_version(self.supported_versions().1);
+        if !is_wanted || self.wire_versions.peer_max_version.values().any(is_older) {
             return;
         }
 

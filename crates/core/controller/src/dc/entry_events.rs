@@ -10,8 +10,8 @@ use crate::outages::Outages;
 use crate::outages::incident::Incident;
 use hearth_api::EventAssignment;
 use hearth_cib::{
-    AttributeChange, Entry, FenceConfirmation, MaintenanceRequest, MaintenanceSubject, Override, Rejection, ReportKind,
-    RequestLabel,
+    AttributeChange, Entry, FenceConfirmation, InSyncUpdate, MaintenanceRequest, MaintenanceSubject, MembershipChange,
+    Override, Rejection, ReportKind, RequestLabel,
 };
 use hearth_types::NodeFact;
 use hearth_types::fence::reset::decode_reset_time;
@@ -30,8 +30,11 @@ impl Dc {
     ) {
         if let Some(rejection) = rejection {
             // A repeated report or request is normal (R-LEDGER-9). Other rejections go to the timeline.
-            use Rejection::{DuplicateRequest, ReportOrder, StaleAttributes};
-            if matches!(rejection, ReportOrder { .. } | DuplicateRequest { .. } | StaleAttributes { .. }) {
+            use Rejection::{DuplicateRequest, ReportOrder, StaleAttributes, StaleInSync};
+            if matches!(
+                rejection,
+                ReportOrder { .. } | DuplicateRequest { .. } | StaleAttributes { .. } | StaleInSync { .. }
+            ) {
                 return;
             }
             let text = format!("A change to the cluster state was rejected: {}.", rejection.without_rule_id());
@@ -130,6 +133,11 @@ fn report_entry(cx: &mut Context<'_>, outages: &Outages, entry: &Entry, is_edit:
             let text = format!("resources.crm was changed by {requester}.");
             (Severity::Info, "resources-changed", "record".to_owned(), text)
         }
+        Entry::InSync { resource, update, .. } => return report_in_sync_update(cx, resource, update),
+        Entry::Promote { resource, node, by, .. } => {
+            let text = format!("{by} has forced the promotion of {node}. Writes that it has not received are lost.");
+            (Severity::Warning, "promotion-forced", resource.to_string(), text)
+        }
         Entry::RaiseWireVersion { version, .. } => version_raised_event(*version),
         Entry::Clear { .. } => {
             (Severity::Info, "failures-cleared", "record".to_owned(), "Failures were cleared.".to_owned())
@@ -167,6 +175,21 @@ fn report_readiness(cx: &mut Context<'_>, node: &NodeName, changes: &[AttributeC
         };
         cx.note(severity, name, node.clone(), text);
     }
+}
+
+fn report_in_sync_update(cx: &mut Context<'_>, resource: &ResourceId, update: &InSyncUpdate) {
+    let (severity, name, text) = match update {
+        InSyncUpdate::Members(_, MembershipChange::Admit(node)) => {
+            (Severity::Info, "replica-in-sync", format!("{node} is in sync, and can be promoted."))
+        }
+        InSyncUpdate::Members(_, MembershipChange::Remove(node)) => (
+            Severity::Warning,
+            "replica-removed",
+            format!("{node} is no longer in sync, and commits do not wait for it."),
+        ),
+        InSyncUpdate::Members(_, MembershipChange::Invite(_)) | InSyncUpdate::Stamp(_) => return,
+    };
+    cx.note(severity, name, resource, text);
 }
 
 fn node_probed_event(node: &NodeName) -> (Severity, &'static str, String, String) {

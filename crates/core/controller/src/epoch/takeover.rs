@@ -173,7 +173,8 @@ impl EpochState {
 /// Founds an epoch in which this node is the only voter, and whose first entries are `entries`.
 pub(super) fn force_epoch(cluster: &mut Cluster, lease: &mut Lease, permit: PermitKind, entries: Vec<Entry>) {
     let weight = cluster.cluster_state().map_or(0, |state| state.resources_active_on(cluster.local()).count() as u32);
-    cluster.replica_mut().force_epoch(permit, weight, entries);
+    let incarnation = cluster.incarnation();
+    cluster.replica_mut().force_epoch(permit, weight, incarnation, entries);
     lease.set_confirmed();
 }
 

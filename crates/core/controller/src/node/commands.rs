@@ -6,6 +6,7 @@ use crate::admin::maintenance::maintenance_request;
 use crate::admin::move_groups::resolve_move;
 use crate::admin::node_list::{parse_node_change, reply_if_already_listed};
 use crate::admin::overrides::{override_request, resource_command, standby_command};
+use crate::admin::promote::promote_request;
 use crate::admin::release::release_request;
 use crate::admin::review::ReloadPrecedence;
 use crate::admin::versions::{commit_version_request, history_reply};
@@ -56,6 +57,7 @@ impl Node {
                 );
             }
             Request::Clear { resource } => self.command_clear(now, token, resource.as_deref(), &requester),
+            Request::Promote { resource, node } => self.command_promote(now, token, (&resource, &node), &requester),
             Request::Release { name } => self.command_release(now, token, &name, &requester),
             Request::Reload { .. }
             | Request::Files { .. }
@@ -135,6 +137,12 @@ impl Node {
         };
         let reply = state.map_or_else(|refusal| refusal, |state| history_reply(&self.cluster, &self.installer, state));
         self.fx.reply(token, reply, false);
+    }
+
+    fn command_promote(&mut self, now: Timestamp, token: u64, (resource, node): (&str, &str), by: &str) {
+        let proposal = writable_state(&self.cluster, &self.lease, &self.epoch)
+            .and_then(|state| promote_request(&mut self.requests, &self.cluster, state, (resource.into(), node), by));
+        self.submit_command(now, token, proposal);
     }
 
     /// Handles `hearth stop --all`.

@@ -48,6 +48,7 @@ impl Node {
         earliest.add_evaluation(self.cluster.disk_deadline(), TimerKind::Log);
         earliest.add_evaluation(self.dc.failure_deadline(&self.cluster), TimerKind::Operation);
         earliest.add_evaluation(self.resources.attributes().next_deadline(&self.cluster), TimerKind::Log);
+        earliest.add_evaluation(self.resources.replication().next_deadline(), TimerKind::Log);
         earliest.add_evaluation(self.resources.node_check_deadline(&self.cluster), TimerKind::Operation);
         earliest.add_evaluation(self.resources.blocked_deadline(self.cluster.last_wake_at()), TimerKind::Operation);
 

@@ -243,6 +243,9 @@ impl Node {
             Input::FilesChanged(text) => {
                 _ = fx.events.note(now, crate::Severity::Info, "files-changed", cluster.local(), text)
             }
+            Input::Replication { resource, report } => {
+                self.resources.replication_mut().on_report(context!(self, now), resource, *report)
+            }
             Input::Reviewed(report) => self.handle_review(now, report),
             Input::OutageHistory(history) => self.outages.load(history, cluster, now),
             Input::Host(facts) => {
@@ -419,6 +422,7 @@ impl Node {
                 self.resources.attributes_mut().submit_pending_changes(&mut self.cluster, &mut self.agreement, now);
             }
             self.send_reports(now);
+            self.resources.follow_in_sync_sets(context!(mut self, now), &mut self.agreement);
 
             self.resources.publish_address_reports(context!(self, now));
             self.publish_outages(now);

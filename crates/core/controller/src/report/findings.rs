@@ -105,6 +105,7 @@ impl ReportContext<'_> {
         list.add(Degraded, cluster.config().cluster.has_short_key.then_some(FindingKind::ShortKey));
         list.add(Degraded, self.fence_in_flight());
         list.add(Degraded, cluster.undecoded_model_note().map(FindingKind::Notice));
+        super::replication::add_replication_findings(cluster, &mut list, &status.replication);
         self.add_address_findings(&mut list, status, unreachable);
         self.add_virtual_servers(&mut list, false);
         self.add_host_findings(&mut list, status);

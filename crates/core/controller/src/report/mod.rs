@@ -13,6 +13,7 @@ mod nodes;
 mod notes;
 mod outage;
 mod planned;
+mod replication;
 pub(crate) mod review;
 mod risk;
 mod scores;
@@ -138,6 +139,7 @@ impl ReportContext<'_> {
             attributes,
             fencing: self.fencing.status_view(self.cluster, now),
             maintenance: maintenance_views(self.cluster),
+            replication: replication::replication_views(self.cluster),
             interrupted_by_fault: groups
                 .iter()
                 .filter(|group| self.has_fault(group, now))

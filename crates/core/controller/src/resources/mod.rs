@@ -12,6 +12,7 @@ pub(crate) mod notifications;
 mod notify_variables;
 mod progress;
 pub(crate) mod readiness;
+pub(crate) mod replication;
 
 use crate::Severity;
 use crate::agreement::RETRY_INTERVAL;
@@ -87,6 +88,7 @@ pub(crate) struct Resources {
     readiness: Option<readiness::LocalReadiness>,
     /// The latest response of each check whose start is waiting for its service.
     check_responses: BTreeMap<ResourceId, String>,
+    replication: replication::Replication,
 }
 
 impl Resources {
@@ -190,6 +192,7 @@ impl Resources {
             blocked_since: BTreeMap::new(),
             readiness: None,
             check_responses: BTreeMap::new(),
+            replication: Default::default(),
         }
     }
 }

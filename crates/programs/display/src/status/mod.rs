@@ -6,6 +6,7 @@ mod fencing;
 mod headline;
 mod nodes;
 mod problems;
+mod replication;
 mod resources;
 
 pub use availability::{AvailabilityWindow, format_percent, has_meaningful_ratio};
@@ -50,6 +51,7 @@ fn render_sections(mut page: Page, status: &Status, filter: StatusFilter, style:
     nodes::write_ping_nodes(&mut page, status, filter);
     fencing::write_section(&mut page, status, filter);
     resources::write_section(&mut page, status, filter);
+    replication::write_section(&mut page, status, filter);
     if filter == StatusFilter::All {
         availability::write_section(&mut page, status, style);
     }

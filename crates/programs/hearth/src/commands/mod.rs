@@ -182,7 +182,7 @@ fn reply_timeout(options: &WaitOptions) -> Duration {
 }
 
 /// Sends a command to the daemon, and prints its result.
-fn run_command(socket: &Path, request: &Request, timeout: Duration) -> Result<Exit, CliError> {
+pub(crate) fn run_command(socket: &Path, request: &Request, timeout: Duration) -> Result<Exit, CliError> {
     let exit = print_reply(send_command(socket, request, timeout)?)?;
 
     let waited_for_move = matches!(

@@ -90,6 +90,7 @@ pub(crate) fn input(input: &Input) -> String {
             format!("{resource}: {}", reason.as_deref().unwrap_or("no longer waiting"))
         }
         Input::WatchMembers(_) => "a hook has been removed".to_owned(),
+        Input::Replication { resource, report } => format!("the server of {resource} is {}", report.state.as_str()),
         Input::HookFailed { text, .. } | Input::FilesChanged(text) => text.clone(),
         Input::Reviewed(_) => "the findings were reviewed".to_owned(),
         Input::OutageHistory(_) => "the outage history was read".to_owned(),
@@ -190,6 +191,7 @@ fn describe_output(output: &Output) -> Option<String> {
         Output::ReplyLater { token, .. } => format!("answer request {token} from another thread"),
         Output::Reply { token, .. } => format!("respond to request {token}"),
         Output::InstallVersion { version, .. } => format!("install version {}", version.number),
+        Output::Replicate { resource, duty } => format!("give {} the duty {duty:?}", resource.id),
         Output::RunChecks { checks } => format!("run {} node checks", checks.len()),
         Output::MembersStopped(_) => "notify a removed hook of STOP".to_owned(),
         Output::Notify(change) => format!("notify {} {}", change.name, change.state.as_str()),

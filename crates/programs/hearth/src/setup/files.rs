@@ -39,7 +39,9 @@ pub(super) fn generate_files(
 
     let SetupOptions { name, address, service: services, .. } = options;
     let (address, mut notes) = (qualify_address(networks, address)?, tests.notes.clone());
-    let mut ha_cf = format!("cluster {name}\nnode {}\n\n", names.join(" "));
+    let (servers, witnesses) = names.split_at(names.len() - usize::from(options.witness.is_some()));
+    let witness = String::from_iter(witnesses.iter().map(|name| format!("witness {name}\n")));
+    let mut ha_cf = format!("cluster {name}\nnode {}\n{witness}\n", servers.join(" "));
     ha_cf.push_str("# Heartbeats on every network on which all nodes have reached each other.\n");
     ha_cf.push_str(&heartbeat_lines(networks, &mut notes));
 
@@ -86,7 +88,8 @@ pub(super) fn generate_files(
         );
     }
 
-    let mut words = vec![names[0].to_owned(), format!("name::{name}"), address];
+    let mut words = vec![names[0].to_owned(), format!("name::{name}")];
+    words.extend(tests.database.iter().cloned().chain([address]));
     words.extend(services.iter().cloned());
     words.extend(tests.check.iter().map(|check| format!("check::{check}")));
     words.extend(tests.readiness.iter().map(|test| format!("ready::{test}")));

@@ -14,7 +14,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// The files that all nodes have in common.
-const SHARED_CONFIG_FILES: [&str; 4] = ["ha.cf", "haresources", "resources.crm", "authkeys"];
+const SHARED_CONFIG_FILES: [&str; 5] =
+    ["ha.cf", "haresources", "resources.crm", "authkeys", hearth_types::replication::PASSWORD_FILE];
 
 /// Checks that `host` can become the node that `change` adds, and that it accepts the files. Runs before the cluster is
 /// changed.
@@ -96,7 +97,7 @@ pub(crate) fn install_and_start(new_node: &SurveyedNode, ha_cf: Option<&str>) ->
         |error: CliError| error.help(format!("the other nodes already have {name} in ha.cf, and are waiting for it"));
     let check_output = steps::write_on_all_nodes(nodes, &script, &|new_node, script| new_node.host.run_script(script))
         .map_err(with_pending_note)?;
-    super::start_daemons(nodes, &[]).map_err(with_pending_note)?;
+    super::start_daemons(nodes, &[], 0).map_err(with_pending_note)?;
 
     write_stdout(&format!("{name}: files and key written, hearthd started\n"))?;
     // Report problems that exist only on the new node, such as a service that it starts at boot.

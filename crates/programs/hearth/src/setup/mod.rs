@@ -3,6 +3,7 @@
 mod files;
 pub(crate) mod join;
 pub(crate) mod paths;
+mod postgresql;
 mod services;
 pub(crate) mod shared_files;
 mod steps;
@@ -16,6 +17,8 @@ use clap::Args;
 use files::{GeneratedFiles, generate_files};
 use hearth_config::{FileKind, file_contains_secret};
 use hearth_display::sanitize;
+use hearth_types::replication::PASSWORD_FILE;
+use postgresql::Database;
 use std::io::Read;
 use std::path::Path;
 use steps::CONFIG_DIR;
@@ -38,6 +41,12 @@ pub(crate) struct SetupOptions {
     /// Container to run, which has been created on every node; can be repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) container: Vec<String>,
+    /// Replicate the running PostgreSQL of the first host; name the directory of its postgresql.conf if it has several
+    #[arg(long, value_name = "DIRECTORY", num_args = 0..=1, require_equals = true, default_missing_value = "")]
+    pub(crate) postgresql: Option<String>,
+    /// The ssh host name of a further node that only votes
+    #[arg(long, value_name = "HOST")]
+    pub(crate) witness: Option<String>,
     /// Name of the cluster and of its group
     #[arg(long, default_value = "main")]
     pub(crate) name: String,
@@ -62,8 +71,16 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
     let options = &with_containers(options)?;
     check_words(options)?;
 
-    let hosts = options.hosts.iter().map(|name| SshHost::new(name)).collect::<Result<Vec<_>, _>>()?;
-    let survey_host = |host: &SshHost| survey_node(host, &options.hosts, options.replace);
+    let names = Vec::from_iter(options.hosts.iter().chain(&options.witness).cloned());
+    if options.postgresql.is_some() && names.len() < 3 {
+        let error =
+            CliError::new(Exit::Usage, "two nodes cannot tell a failed peer from a split, so both could accept writes");
+        return Err(error.help(
+            "add --witness HOST, which can be any small machine; for fence devices instead, see hearth-postgresql(7)",
+        ));
+    }
+    let hosts = names.iter().map(|name| SshHost::new(name)).collect::<Result<Vec<_>, _>>()?;
+    let survey_host = |host: &SshHost| survey_node(host, &names, options.replace);
     let nodes = hosts.iter().map(survey_host).collect::<Result<Vec<_>, _>>()?;
     for (index, node) in nodes.iter().enumerate() {
         if let Some(other) = nodes[..index].iter().find(|other| other.name == node.name) {
@@ -74,23 +91,34 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
         }
     }
 
-    let service = options.service.iter().map(|name| services::prefer_unit(&nodes, name)).collect::<Result<_, _>>()?;
+    let servers = &nodes[..options.hosts.len()];
+    let database = options.postgresql.as_ref().map(|directory| Database::survey(servers, directory)).transpose()?;
+    let service = options.service.iter().map(|name| services::prefer_unit(servers, name)).collect::<Result<_, _>>()?;
     let options = &SetupOptions { service, ..options.clone() };
-    let mut tests = services::find_tests(&nodes, &options.service, ip)?;
-    shared_files::add_shared_paths(&nodes, &options.service, &mut tests)?;
+    let mut tests = services::find_tests(servers, &options.service, ip)?;
+    tests.database = database.as_ref().map(Database::resource);
+    shared_files::add_shared_paths(servers, &options.service, &mut tests)?;
     if let Some(check) = &options.check {
         tests.check = Some(check.strip_prefix("check::").unwrap_or(check).to_owned());
     }
     let mut files = generate_files(&nodes, options, &tests, &paths::probe_networks(&nodes)?)?;
     trial::check_on_nodes(&nodes, &mut files, &ip.to_string())?;
-    confirm_setup(&nodes, &files, options)?;
+    confirm_setup(&nodes, &files, options, &database.as_ref().map(|it| it.plan(servers)).unwrap_or_default())?;
 
-    let script = format!("{}hearth check >&2 || [ $? = 1 ]\n", write_files_script(&files, &generate_key()?));
+    let mut script = write_files_script(&files, &generate_key()?);
+    if database.is_some() {
+        script += &format!("echo {} >{PASSWORD_FILE}\n", generate_key()?);
+    }
+    script += "hearth check >&2 || [ $? = 1 ]\n";
     steps::write_on_all_nodes(&nodes, &script, &|node, script| node.host.run_script(script))?;
     write_stdout(&format!("files written and checked on {}\n", node_names(&nodes)))?;
 
-    start_daemons(&nodes, &options.service)?;
+    database.iter().try_for_each(|database| database.release_servers(servers))?;
+    start_daemons(&nodes, &options.service, servers.len())?;
     write_stdout(&format!("hearthd started on {}\n", node_names(&nodes)))?;
+    if database.is_some() {
+        postgresql::start_replication(servers)?;
+    }
 
     write_stdout("Waiting up to a minute for all resources to start ...\n")?;
     let status = nodes[0].host.run_script(&wait_until_healthy_script())?;
@@ -163,10 +191,14 @@ fn wait_until_healthy_script() -> String {
 }
 
 /// Starts hearthd on all nodes before waiting for any, because a node that is alone for too long continues without its
-/// peers.
-fn start_daemons(nodes: &[SurveyedNode], services: &[String]) -> Result<(), CliError> {
-    let start_results: Vec<_> =
-        nodes.iter().map(|node| node.host.run_script(&steps::start_script(node, services))).collect();
+/// peers. `services` are disabled only on the first `servers` nodes, because a witness may use them for another purpose.
+fn start_daemons(nodes: &[SurveyedNode], services: &[String], servers: usize) -> Result<(), CliError> {
+    let services = |index: usize| if index < servers { services } else { &[] };
+    let start_results: Vec<_> = nodes
+        .iter()
+        .enumerate()
+        .map(|(index, node)| node.host.run_script(&steps::start_script(node, services(index))))
+        .collect();
     let errors = nodes.iter().zip(start_results).map(|(node, start_result)| {
         let result = start_result.and_then(|_| node.host.run_script(steps::wait_for_start_script(node)));
         result.err().map(|error| (node, error))
@@ -188,7 +220,12 @@ fn node_names(nodes: &[SurveyedNode]) -> String {
     nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-fn confirm_setup(nodes: &[SurveyedNode], files: &GeneratedFiles, options: &SetupOptions) -> Result<(), CliError> {
+fn confirm_setup(
+    nodes: &[SurveyedNode],
+    files: &GeneratedFiles,
+    options: &SetupOptions,
+    database_plan: &str,
+) -> Result<(), CliError> {
     let names = node_names(nodes);
     let indented = |text: &str| text.lines().map(|line| format!("    {line}\n")).collect::<String>();
     let mut text = format!("{CONFIG_DIR}/ha.cf on {names}:\n\n{}\n", indented(&files.ha_cf));
@@ -205,6 +242,7 @@ fn confirm_setup(nodes: &[SurveyedNode], files: &GeneratedFiles, options: &Setup
             "Hearth will start {service} on one node. If it is enabled at boot, it will be disabled.\n"
         ));
     }
+    text.push_str(database_plan);
     text.push_str("Then hearthd will be started on all nodes, and enabled at boot.\n");
     write_stdout(&text)?;
 

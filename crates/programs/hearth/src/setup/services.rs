@@ -24,6 +24,8 @@ const DATABASE_SCRIPT: &str = include_str!("database_check.sh");
 /// The words that follow the services in haresources.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct ServiceTests {
+    /// The replicated database, which precedes the address.
+    pub(super) database: Option<String>,
     /// The check, without `check::`.
     pub(super) check: Option<String>,
     /// The readiness tests, without `ready::`.

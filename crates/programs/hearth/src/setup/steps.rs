@@ -7,7 +7,7 @@ use hearth_display::shell_quote;
 
 pub(super) const CONFIG_DIR: &str = "/etc/ha.d";
 /// The configuration files of a cluster. `nodeinfo` is not among them, because it belongs to one node.
-const CLUSTER_FILE_NAMES: &str = "ha.cf haresources resources.crm authkeys";
+const CLUSTER_FILE_NAMES: &str = "ha.cf haresources resources.crm authkeys replication-password";
 
 /// A function that runs a script on a node, and returns its output.
 pub(super) type ScriptRunner<'a> = &'a dyn Fn(&SurveyedNode, &str) -> Result<String, CliError>;

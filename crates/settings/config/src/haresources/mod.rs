@@ -12,6 +12,7 @@ mod nodes;
 mod observers;
 mod ocf;
 mod priorities;
+pub(crate) mod replicated;
 mod virtual_mac;
 
 use crate::characters::{report_lookalikes, report_unreadable};
@@ -30,6 +31,7 @@ use core::net::IpAddr;
 use core::ops::Range;
 use core::time::Duration;
 use hearth_model::MetaAttributes;
+use hearth_types::replication::REPLICATED_AGENT;
 use hearth_types::{
     AgentClass, GroupId, GroupSpec, MountPolicy, NodeName, OnStopFail, OpTimeouts, ResourceId, ResourceKind,
     ResourceSpec, ScriptName, VirtualMac,
@@ -296,6 +298,9 @@ impl<'a> ResourceReader<'a> {
             (Some(replaced), _) => self.build_replaced_agent(replaced, word, params, clone)?,
             (None, "IPaddr" | "IPaddr2" | "IPv6addr") => self.build_address(word, agent, rest)?,
             (None, "Filesystem") => self.build_filesystem(word, rest)?,
+            (None, REPLICATED_AGENT) if self.environment.script(agent).is_none() => {
+                self.build_replicated(word, rest)?
+            }
             (None, _) if params.is_empty() && !rest.is_empty() => {
                 self.script_draft(word, agent, rest.split("::").map(str::to_owned).collect())?
             }

@@ -54,7 +54,7 @@ impl ResourceSpec {
     /// may have other data, so it is never replaced early.
     pub fn needs_patience(&self) -> bool {
         let stem = self.agent_stem().split('-').next().unwrap_or_default();
-        self.holds_data() || DATABASES.split(' ').any(|name| name.eq_ignore_ascii_case(stem))
+        self.holds_data() || self.is_replicated() || DATABASES.split(' ').any(|name| name.eq_ignore_ascii_case(stem))
     }
 
     /// Returns the name of the agent without its provider, directory, instance and suffix.

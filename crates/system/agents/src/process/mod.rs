@@ -21,6 +21,7 @@ pub(crate) use call::Call;
 pub(crate) use confinement::confine;
 pub use leader::GroupLeader;
 pub use program::run_program;
+pub(crate) use reaper::spawn_registered;
 pub use reaper::{Reaper, become_subreaper};
 pub use tracker::ProcessTracker;
 pub use watch::ProcessWatch;

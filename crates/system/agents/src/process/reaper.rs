@@ -28,7 +28,7 @@ fn registered_pids() -> MutexGuard<'static, BTreeSet<i32>> {
 }
 
 /// A guard for a child that is being waited for. The reaper ignores the child while the guard exists.
-pub(super) struct ChildRegistration(i32);
+pub(crate) struct ChildRegistration(i32);
 
 impl Drop for ChildRegistration {
     fn drop(&mut self) {
@@ -37,7 +37,7 @@ impl Drop for ChildRegistration {
 }
 
 /// Starts and registers a child in one step, so that the reaper cannot run in between.
-pub(super) fn spawn_registered(command: &mut Command) -> std::io::Result<(Child, ChildRegistration)> {
+pub(crate) fn spawn_registered(command: &mut Command) -> std::io::Result<(Child, ChildRegistration)> {
     let mut registered = registered_pids();
     let child = command.spawn()?;
     let pid = child.id().unwrap_or_default() as i32;

@@ -15,6 +15,7 @@ use crate::driver::Driver;
 use crate::process::{ProcessResult, confine};
 use crate::script::{self, Scripts};
 use hearth_net::NetworkSnapshot;
+use hearth_types::replication::{PASSWORD_FILE, parse_password};
 use hearth_types::resource::check::HealthCheck;
 use hearth_types::{AddressSpec, Readiness, ReadinessError, ResourceSpec};
 use std::net::IpAddr;
@@ -52,6 +53,13 @@ impl ReadinessContext<'_> {
             Driver::VirtualMac(mac) => self.test_interface(&mac.parent).map(|()| "its parent interface exists"),
             Driver::Filesystem(mount) => {
                 crate::filesystem::test_mount(self, &mount).await.map(|()| "its source and mount point are usable")
+            }
+            Driver::Replicated => {
+                let path = self.scripts.ha_dir.join(PASSWORD_FILE);
+                match parse_password(&std::fs::read_to_string(&path).unwrap_or_default()) {
+                    "" => Err(ReadinessError::Failed(format!("{} is missing or empty", path.display()))),
+                    _ => Ok("it has the password for the replication"),
+                }
             }
             Driver::Balance(_) => Err(ReadinessError::NotTested("`hearth check` validates its file".into())),
             Driver::Check => match HealthCheck::parse(&spec.args) {

@@ -33,12 +33,14 @@ use crate::resources::operations::OperationRunner;
 use crate::resources::readiness::ReadinessTester;
 use anyhow::anyhow;
 use hearth_agents::process::Reaper;
+use hearth_agents::replication::ReplicationDrivers;
 use hearth_agents::runner::Agents;
 use hearth_agents::script::{Inhibitor, PackageManager};
 use hearth_api::Reply;
 use hearth_config::{Config, FenceKind};
 use hearth_controller::{Input, Output};
 use hearth_net::AddressAgent;
+use hearth_types::replication::{PASSWORD_FILE, ReplicationReport, ServerState};
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -66,6 +68,7 @@ pub(crate) struct MainThread {
     to_loop: LoopSender,
     network: Network,
     ops: OperationRunner,
+    replication: Arc<ReplicationDrivers>,
     slots: SlotThread,
     fence_metadata: devices::MetadataCache,
     disk_locks: TiebreakerThread,
@@ -102,7 +105,8 @@ impl MainThread {
         watch_heartbeat_interfaces(&agent.interface_cache(), &config, &to_loop)?;
         network.reconfigure(&config, &LocalEnvironment::new(&dirs.config));
         let (readiness, worker) = ReadinessTester::new(&config, script_settings(&config, &dirs));
-        let agents = build_agents(&config, &dirs, &agent, &to_loop);
+        let replication = Arc::new(replication_drivers(&config, &dirs, to_loop.clone()));
+        let agents = build_agents(&config, &dirs, &agent, &to_loop).with_replication(replication.clone());
         let ops = OperationRunner::new(agents, agent.clone(), readiness.clone(), to_loop.clone())?;
 
         let host = HostWatcher::new(dirs.clone(), to_loop.clone());
@@ -155,6 +159,7 @@ impl MainThread {
             to_loop,
             network,
             ops,
+            replication,
             slots,
             fence_metadata: devices::MetadataCache::default(),
             disk_locks,
@@ -218,6 +223,7 @@ impl MainThread {
                         self.ping_task.abort();
                         self.checks.set_checks(Default::default());
                         self.hooks.wait_for_last_calls().await;
+                        self.replication.shut_down().await;
                         self.clients.shut_down().await;
                         self.clients.outages.flush().await;
                         self.alerts.wait_for_delivery(ALERT_SHUTDOWN_TIMEOUT).await;
@@ -281,6 +287,7 @@ impl MainThread {
                 self.alerts.queue_alert(id, &alert, (program, recipient), timeout);
             }
             Output::InstallVersion { version, base } => self.deploy.install_version(version, base),
+            Output::Replicate { resource, duty } => self.replication.set_duty(&resource, *duty),
             Output::RunChecks { checks } => self.checks.set_checks(checks),
             Output::Notify(change) => self.hooks.notify(*change),
             Output::MembersStopped(members) => self.hooks.on_members_stopped(members),
@@ -441,7 +448,8 @@ impl MainThread {
         );
 
         self.log.switch_files(std::mem::take(&mut loaded.log));
-        self.ops.set_agents(build_agents(&loaded.config, &self.dirs, &self.agent, &self.to_loop));
+        let agents = build_agents(&loaded.config, &self.dirs, &self.agent, &self.to_loop);
+        self.ops.set_agents(agents.with_replication(self.replication.clone()));
         self.alerts.reconfigure(&loaded.config.cluster.alerts, &script_settings(&loaded.config, &self.dirs));
         self.hooks.reconfigure(&loaded.config, &script_settings(&loaded.config, &self.dirs));
         self.checks.reconfigure(script_settings(&loaded.config, &self.dirs));
@@ -482,6 +490,17 @@ fn build_agents(config: &Config, dirs: &Directories, addresses: &Arc<AddressAgen
     agents.with_exit_callback(on_exit).with_wait_callback(Box::new(move |id, reason| {
         waits.send_input(Input::StartWaiting { resource: id.clone(), reason })
     }))
+}
+
+/// Creates the drivers of the replicated resources. A primary that has exited or hangs is monitored at once.
+fn replication_drivers(config: &Config, dirs: &Directories, to_loop: LoopSender) -> ReplicationDrivers {
+    let on_report = Box::new(move |id: &hearth_types::ResourceId, report: ReplicationReport| {
+        if matches!(report.state, ServerState::Stopped | ServerState::Failed) {
+            to_loop.send_input(Input::ProcessExited { resource: id.clone() });
+        }
+        to_loop.send_input(Input::Replication { resource: id.clone(), report: Box::new(report) });
+    });
+    ReplicationDrivers::new(config.cluster.local.clone(), dirs.config.join(PASSWORD_FILE), on_report)
 }
 
 /// Queries the fence agents for their recommended timeouts in the background, if the configuration uses those.

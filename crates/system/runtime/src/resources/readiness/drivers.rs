@@ -69,7 +69,8 @@ pub(crate) fn missing_agents(config: &Config, system: &LocalEnvironment) -> BTre
     // Hundreds of resources may share one agent.
     let mut results_by_agent = BTreeMap::new();
     let missing = config.resources.resources().filter(|(group, spec)| {
-        let has_agent = is_service(spec) && !is_built_in(&spec.agent) && spec.virtual_mac().is_none();
+        let has_agent =
+            is_service(spec) && !is_built_in(&spec.agent) && !spec.is_replicated() && spec.virtual_mac().is_none();
         let is_missing = || system.is_script_missing(&spec.agent) || system.is_blocked_by_mask(spec);
         has_agent && config.may_run_locally(group) && *results_by_agent.entry(&spec.agent).or_insert_with(is_missing)
     });
