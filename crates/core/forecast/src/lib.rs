@@ -25,7 +25,8 @@ use alloc::{format, vec};
 use hearth_api::LossView;
 use hearth_cib::ClusterState;
 use hearth_config::ClusterConfig;
-use hearth_scheduler::{Destination, DestinationBlocker, LiveView, destinations};
+use hearth_model::graph::NodeCheck;
+use hearth_scheduler::{Destination, DestinationBlocker, LiveView, Obstacle, destinations};
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
 pub use change::groups_stranded_by;
@@ -277,6 +278,11 @@ impl LossOutcome<'_> {
             _ if !is_whole && confined.contains(&group.id) => Risk::Confined,
             Some(DestinationBlocker::Unscored(_) | DestinationBlocker::Constraints)
                 if self.awaits_primary_election() =>
+            {
+                Risk::AgentElects
+            }
+            Some(DestinationBlocker::Obstacle(_, Obstacle::CheckFails(check, reason)))
+                if NodeCheck::finds_replica(check, reason) =>
             {
                 Risk::AgentElects
             }

@@ -165,7 +165,8 @@ pub struct ReplicationReport {
 pub enum DriverCommand {
     /// Replaces the duty, and the password of the replication user.
     Duty(ReplicationDuty, String),
-    /// Runs an operation of the resource. A start or stop cancels the previous one, whose result is then never sent.
+    /// Runs an operation of the resource. A notification announces a planned stop. Each operation except a probe or monitor
+    /// cancels the previous one, whose result is then never sent.
     Operate(OpId, OpAction),
 }
 

@@ -11,7 +11,7 @@ use crate::{address, check, filesystem};
 use hearth_net::AddressAgent;
 use hearth_types::{
     AgentClass, MountPolicy, OpAction, OpOutcome, OpRequest, OpResult, ResourceId, ResourceKind, ResourceModel,
-    ScriptName, Timestamp,
+    ResourceSpec, ScriptName, Timestamp,
 };
 use nix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
@@ -34,6 +34,8 @@ pub struct Agents {
     mounts: BTreeMap<PathBuf, MountPolicy>,
     packages: Option<PackageManager>,
     replication: Option<Arc<ReplicationDrivers>>,
+    /// The replicated resources, each under the member of its group that stops first.
+    databases: BTreeMap<ResourceId, ResourceSpec>,
 }
 
 impl Agents {
@@ -48,6 +50,7 @@ impl Agents {
             mounts: BTreeMap::new(),
             packages: None,
             replication: None,
+            databases: BTreeMap::new(),
         }
     }
 
@@ -68,8 +71,12 @@ impl Agents {
     }
 
     /// Passes the operations of replicated resources to their drivers.
-    pub fn with_replication(self, drivers: Arc<ReplicationDrivers>) -> Agents {
-        Agents { replication: Some(drivers), ..self }
+    pub fn with_replication(self, model: &ResourceModel, drivers: Arc<ReplicationDrivers>) -> Agents {
+        let databases = model.groups.iter().filter_map(|group| {
+            let last = group.resources.iter().rfind(|member| !member.is_check())?;
+            Some((last.id.clone(), group.replicated().find(|database| database.id != last.id)?.clone()))
+        });
+        Agents { replication: Some(drivers), databases: databases.collect(), ..self }
     }
 
     /// Runs `VirtualMAC` resources natively.
@@ -111,7 +118,16 @@ impl Agents {
     /// concurrently. Operations on the same script resource wait for each other, and the wait counts neither towards
     /// the timeout nor in [`OpResult::duration`]. For other resources, the caller must run one operation at a time.
     /// Requires a tokio runtime with time, I/O and signals.
-    pub async fn run(&self, request: OpRequest, cancel: Cancel) -> OpResult {
+    pub async fn run(&self, request: OpRequest, mut cancel: Cancel) -> OpResult {
+        let is_planned_stop =
+            request.action == OpAction::Stop && !request.options.is_urgent && !request.options.follows_fault;
+        if let Some((drivers, database)) =
+            self.replication.as_ref().zip(self.databases.get(&request.resource.id)).filter(|_| is_planned_stop)
+        {
+            // The database writes its checkpoint while the clients still reach it, so that they wait only for a short shutdown.
+            let preparation = Box::pin(drivers.run(database, request.id, OpAction::Notify));
+            with_timeout(preparation, &request, "the checkpoint", &mut cancel).await;
+        }
         if request.resource.kind != ResourceKind::Script || request.resource.is_replicated() {
             return self.run_unqueued(&request, cancel).await;
         }

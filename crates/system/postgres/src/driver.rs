@@ -119,7 +119,9 @@ impl Shared {
             let state = outcome_of(self.probe().await);
             self.may_be_primary.update(|may_be| may_be || action == OpAction::Start || state != OpOutcome::NotRunning);
             match action {
-                OpAction::Start | OpAction::Stop if self.may_be_primary.get() => operations.send((id, action))?,
+                OpAction::Start | OpAction::Stop | OpAction::Notify if self.may_be_primary.get() => {
+                    operations.send((id, action))?
+                }
                 OpAction::Probe | OpAction::Monitor => send(&DriverMessage::Finished(id, state)),
                 _ => send(&DriverMessage::Finished(id, OpOutcome::Ok)),
             }
@@ -163,6 +165,10 @@ impl Worker<'_> {
 
     async fn operate(&mut self, action: OpAction) -> anyhow::Result<OpOutcome> {
         let is_responsive = !self.session.is_silent();
+        if action == OpAction::Notify {
+            primary::prepare_stop(&self.shared.instance().await?, is_responsive).await;
+            return Ok(OpOutcome::Ok);
+        }
         (self.session, self.primary, self.replica) = Default::default();
         if action == OpAction::Stop {
             match self.shared.instance().await {

@@ -107,15 +107,23 @@ async fn launch_for_promotion(instance: &Instance) -> anyhow::Result<()> {
 
 /// Stops the primary. If anything else starts the server afterwards, it will be a standby.
 pub(crate) async fn stop(instance: &Instance, is_responsive: bool) -> anyhow::Result<()> {
-    if is_responsive && instance.is_running_as_primary() {
-        // The shutdown makes a checkpoint anyway, so a failure only costs time.
-        let _ = timeout(CHECKPOINT_TIMEOUT, checkpoint(instance.clone(), 1)).await;
+    if prepare_stop(instance, is_responsive).await {
         instance.shut_down().await?;
     }
     instance.kill().await?;
     // A full disk must not turn a complete stop into a failed one.
     let _ = files::write_if_changed(&instance.standby_signal(), b"");
     Ok(())
+}
+
+/// Makes a checkpoint, so that the shutdown has little left to write. Returns false if no primary could shut down cleanly.
+pub(crate) async fn prepare_stop(instance: &Instance, is_responsive: bool) -> bool {
+    let is_usable = is_responsive && instance.is_running_as_primary();
+    if is_usable {
+        // A failure only costs time.
+        let _ = timeout(CHECKPOINT_TIMEOUT, checkpoint(instance.clone(), 1)).await;
+    }
+    is_usable
 }
 
 async fn checkpoint(instance: Instance, count: usize) -> anyhow::Result<()> {

@@ -145,6 +145,8 @@ pub enum FindingKind {
     ServiceUnreachable { id: String, group: String, owner: String, observer: String, reason: String },
     /// The shared files of a group differ between its owner and another node.
     FilesDiffer { id: String, group: String, node: String, reason: String },
+    /// A check that should find the one primary passes on several nodes.
+    SeveralPrimaries { check: String, nodes: Vec<String> },
     /// A node that is online is not in the in-sync set of a group.
     ReplicaOutOfSync { group: String, replica: crate::ReplicaView },
     /// No available node is known to have every acknowledged write of a group. `awaited` are the nodes that may have them.

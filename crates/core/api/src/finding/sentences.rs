@@ -300,6 +300,7 @@ fn describe_detail(kind: &FindingKind) -> Option<String> {
             "Clients may not reach {group}: its check passes on {owner}, but fails from {observer} ({reason}). Check the firewall \
              and the switch port of {owner}, or move the group. If {observer} is not meant to reach it, point the check at 127.0.0.1."
         ),
+        SeveralPrimaries { check, nodes } => format!("{} each claim to be the primary ({check}).", join_names(nodes)),
         ReplicaOutOfSync { group, replica } => describe_replica(group, replica),
         NoPromotableNode { group, awaited } if awaited.is_empty() => format!(
             "No node is known to have every acknowledged write of {group}. Run `hearth promote NODE` to choose the primary."

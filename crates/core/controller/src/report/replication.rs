@@ -6,6 +6,7 @@ use crate::resources::replication::hosts_of;
 use hearth_api::FindingSeverity::{Degraded, Info};
 use hearth_api::{FindingKind, ReplicaView, ReplicationView};
 use hearth_cib::{ClusterState, InSyncSet};
+use hearth_model::graph::NodeCheck;
 use hearth_types::replication::ServerState;
 use hearth_types::{NodeFact, NodeName, ResourceId};
 
@@ -43,9 +44,15 @@ pub(super) fn replication_views(cluster: &Cluster) -> Vec<ReplicationView> {
     state.in_sync.iter().filter_map(view).collect()
 }
 
-/// Adds the findings about sets without an available member, and about replicas that are not in sync.
+/// Adds the findings about databases with several primaries, about sets without an available member, and about replicas that are not in sync.
 pub(super) fn add_replication_findings(cluster: &Cluster, list: &mut Findings, views: &[ReplicationView]) {
     let Some(state) = cluster.cluster_state() else { return };
+    let checks = cluster.graph().checks().values().flatten().map(|check| check.attribute.as_str());
+    for check in checks.filter(|check| NodeCheck::asks_for_primary(check)) {
+        let passes = |node: &&NodeName| NodeCheck::parse_result(state.attribute(node, check)) == Some(true);
+        let nodes = Vec::from_iter(state.node_order.iter().filter(passes).map(ToString::to_string));
+        list.add(Degraded, (nodes.len() > 1).then(|| FindingKind::SeveralPrimaries { check: check.into(), nodes }));
+    }
     for (view, set) in views.iter().zip(state.in_sync.values()) {
         let group = || view.group.clone();
         if !set.members.iter().any(|node| state.is_admitted(node) && set.may_promote(node)) {

@@ -123,9 +123,15 @@ impl Resources {
         }
 
         let result = result.map_err(|reason| shorten_text(&to_single_line(&reason), MAX_REASON_CHARS));
-        let was_failing =
-            checks.results.insert(name.to_owned(), result.clone()).is_some_and(|previous| previous.is_err());
+        let previous = checks.results.insert(name.to_owned(), result.clone()).and_then(Result::err);
+        let (was_failing, was_replica) =
+            (previous.is_some(), previous.is_some_and(|reason| NodeCheck::finds_replica(name, &reason)));
         match result {
+            Err(reason) if NodeCheck::finds_replica(name, &reason) => {
+                let text = format!("The check {name} shows that this node is not the primary.");
+                fx.events.record_cause(now, Severity::Info, "check-failed", name, text);
+                None
+            }
             Ok(()) if was_failing => {
                 checks.ready_since = None;
                 fx.events.record_cause(
@@ -137,7 +143,7 @@ impl Resources {
                 );
                 None
             }
-            Err(reason) if !was_failing => {
+            Err(reason) if !was_failing || was_replica => {
                 let text = format!("The check {name} has failed: {reason}.");
                 fx.events.record_cause(now, Severity::Warning, "check-failed", name, text.clone());
                 Some(text)

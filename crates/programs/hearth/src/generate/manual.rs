@@ -67,6 +67,7 @@ pub(crate) const MANUALS: &[ManualPage] = &[
     guide_page!("hearth-events", "reference/events.md", "what each event means"),
     guide_page!("hearth-test-your-cluster", "how-to/test-your-cluster.md", "five tests"),
     guide_page!("hearth-watching", "how-to/monitoring.md", "terminal, browser, Prometheus, load balancers"),
+    guide_page!("hearth-postgresql", "how-to/postgresql.md", "replicated PostgreSQL"),
     guide_page!("hearth-files", "how-to/files.md", "keep the files of a service equal"),
     guide_page!("hearth-readiness", "how-to/readiness.md", "tests of the backup nodes"),
     guide_page!("hearth-virtual-mac", "how-to/virtual-mac.md", "virtual MACs and gateways"),

@@ -47,6 +47,18 @@ impl NodeCheck {
         value.strip_prefix(CHECK_FAILURE_PREFIX)
     }
 
+    /// Returns true if a check asks Patroni whether its node is the primary, and so should pass on exactly one node.
+    pub fn asks_for_primary(name: &str) -> bool {
+        let url = ["needs::http://", "needs::https://"].iter().find_map(|prefix| name.strip_prefix(prefix));
+        let path = url.and_then(|url| url.split_once('/')?.1.split(['?', ':']).next());
+        matches!(path, Some("primary" | "master" | "leader" | "read-write" | "standby-leader"))
+    }
+
+    /// Returns true if such a check has failed only because another node is the primary.
+    pub fn finds_replica(name: &str, reason: &str) -> bool {
+        NodeCheck::asks_for_primary(name) && reason.ends_with("HTTP status 503")
+    }
+
     /// Returns whether the check passes, given the value of its attribute. `None` means that the node has not reported it.
     pub fn parse_result(value: Option<&str>) -> Option<bool> {
         value.map(is_true)

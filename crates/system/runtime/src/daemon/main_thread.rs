@@ -106,7 +106,8 @@ impl MainThread {
         network.reconfigure(&config, &LocalEnvironment::new(&dirs.config));
         let (readiness, worker) = ReadinessTester::new(&config, script_settings(&config, &dirs));
         let replication = Arc::new(replication_drivers(&config, &dirs, to_loop.clone()));
-        let agents = build_agents(&config, &dirs, &agent, &to_loop).with_replication(replication.clone());
+        let agents =
+            build_agents(&config, &dirs, &agent, &to_loop).with_replication(&config.resources, replication.clone());
         let ops = OperationRunner::new(agents, agent.clone(), readiness.clone(), to_loop.clone())?;
 
         let host = HostWatcher::new(dirs.clone(), to_loop.clone());
@@ -449,7 +450,7 @@ impl MainThread {
 
         self.log.switch_files(std::mem::take(&mut loaded.log));
         let agents = build_agents(&loaded.config, &self.dirs, &self.agent, &self.to_loop);
-        self.ops.set_agents(agents.with_replication(self.replication.clone()));
+        self.ops.set_agents(agents.with_replication(&loaded.config.resources, self.replication.clone()));
         self.alerts.reconfigure(&loaded.config.cluster.alerts, &script_settings(&loaded.config, &self.dirs));
         self.hooks.reconfigure(&loaded.config, &script_settings(&loaded.config, &self.dirs));
         self.checks.reconfigure(script_settings(&loaded.config, &self.dirs));
