@@ -69,3 +69,11 @@ class Page:
     def unplayed(self) -> list[str]:
         blocks = [(heading, index + 1) for heading, blocks in self.sections.items() for index in range(len(blocks))]
         return [f'{self.name}: block {n} under "{heading}"' for heading, n in blocks if (heading, n) not in self.played]
+
+
+class Manual:
+    def __init__(self, directory: Path) -> None:
+        self.guide = Page(directory / "guide.md")
+        self.tests = Page(directory / "how-to/test-your-cluster.md")
+        self.services = Page(directory / "how-to/services.md")
+        self.procedures = Page(directory / "how-to/procedures.md")

@@ -10,21 +10,14 @@ from pathlib import Path
 
 from machine import REPOSITORY, LabError
 from network import PACKAGES, Network, expect, prepare_lab
-from pages import Command, Page, Wrong
+from pages import Command, Manual, Wrong
+from postgresql import scene_postgresql
 
 BOTH = ("web1", "web2")
 PATCH = "Patch and reboot the nodes"
 REPLACE = "Replace a dead node"
 ADDRESS = "Change a node's address"
 MAJORITY = "Recover when the majority is gone"
-
-
-class Manual:
-    def __init__(self, directory: Path) -> None:
-        self.guide = Page(directory / "guide.md")
-        self.tests = Page(directory / "how-to/test-your-cluster.md")
-        self.services = Page(directory / "how-to/services.md")
-        self.procedures = Page(directory / "how-to/procedures.md")
 
 
 def install(network: Network, manual: Manual, *nodes: str) -> None:
@@ -316,11 +309,6 @@ def scene_dns(network: Network, manual: Manual) -> None:
     play_recipe(network, manual, "DNS server", "dns", request, "named")
 
 
-def scene_mysql(network: Network, manual: Manual) -> None:
-    request = "timeout 2 bash -c 'head -c 60 </dev/tcp/10.77.0.60/3306' | grep -aq 'MariaDB\\|not allowed'"
-    play_recipe(network, manual, "Two MySQL masters", "db", request, "mariadb")
-
-
 def scene_samba(network: Network, manual: Manual) -> None:
     network.type("client", "apt install smbclient")
     play_recipe(network, manual, "Samba", "files", "timeout 5 smbclient -N -L 10.77.0.45", "smbd")
@@ -350,9 +338,9 @@ SCENES: dict[str, Callable[[Network, Manual], None]] = {
     "address-mistyped": scene_address_mistyped,
     "majority": scene_majority,
     "dns": scene_dns,
-    "mysql": scene_mysql,
     "samba": scene_samba,
     "slow-recovery": scene_slow_recovery,
+    "postgresql": lambda network, _: scene_postgresql(network),
 }
 
 
@@ -364,7 +352,9 @@ def play(name: str, manual: Manual, logs: Path) -> bool:
     with (logs / "commands").open("w") as transcript:
         network = Network(lambda text: print(text, file=transcript, flush=True))
         try:
-            build_pair(network, manual)
+            # The database scene sets up a cluster of its own.
+            if name != "postgresql":
+                build_pair(network, manual)
             SCENES[name](network, manual)
         except (Wrong, LabError) as error:
             print(f"WRONG: {error}\nThe commands and the logs are in {logs}.")
