@@ -6,7 +6,9 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_cib::{AttributeChange, AttributeOwner, ClusterState, Entry, MAX_VOTERS, MemberState, ResourceState, Voter};
+use hearth_cib::{
+    AttributeChange, AttributeOwner, ClusterState, Entry, InSyncSet, MAX_VOTERS, MemberState, ResourceState, Voter,
+};
 use hearth_config::{ClusterConfig, Config};
 use hearth_model::CompiledModel;
 use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
@@ -14,11 +16,14 @@ use hearth_scheduler::score::UnitExplanation;
 use hearth_scheduler::{Destination, LiveView, destinations, explain_scores};
 use hearth_types::{EpochName, GroupId, GroupSpec, NodeIdentity, NodeName, ResourceModel};
 
-/// Returns the state of a fictitious cluster that no node has joined yet.
+/// Returns the state of a fictitious cluster that no node has joined yet. All of its replicas are in sync.
 pub(crate) fn new_cluster_state(nodes: &[NodeName], voters: Vec<Voter>, model: ResourceModel) -> ClusterState {
     let founder = nodes.first().cloned().unwrap_or_else(|| NodeName::new("nobody"));
     let mut state = ClusterState::new(EpochName { number: 1, founder, nonce: 0 }, voters);
     try_apply(&mut state, &Entry::Configure { model, digest: 0, nodes: nodes.to_vec() });
+    let in_sync = |group| InSyncSet { members: state.data_nodes(group).cloned().collect(), ..InSyncSet::default() };
+    let replicated = state.model.resources().filter(|(_, spec)| spec.is_replicated());
+    state.in_sync = replicated.map(|(group, spec)| (spec.id.clone(), in_sync(group))).collect();
     state
 }
 

@@ -172,7 +172,8 @@ impl DriverLink {
                             input.write_all(format!("{stop}\n").as_bytes()).await?;
                         }
                         drop(input);
-                        return Ok(drop(child.wait().await));
+                        child.wait().await?;
+                        return Ok(());
                     }
                 },
             }

@@ -1,6 +1,6 @@
 //! The driver process. It reads commands from the daemon, and works on its duty in short steps.
 
-use crate::instance::Instance;
+use crate::instance::{DATA_LOCK, DRIVER_LOCK, Instance};
 use crate::primary::{self, Primary};
 use crate::replica::{NeedsRebuild, Replica, check_data};
 use crate::session::LocalSession;
@@ -51,6 +51,7 @@ pub fn run_driver(node: &str, args: Vec<String>) -> anyhow::Result<()> {
     let worker = Worker {
         shared: &shared,
         duties,
+        lock: None,
         settings: None,
         session: LocalSession::default(),
         primary: None,
@@ -134,6 +135,7 @@ impl Shared {
 struct Worker<'a> {
     shared: &'a Shared,
     duties: watch::Receiver<(ReplicationDuty, String)>,
+    lock: Option<std::fs::File>,
     settings: Option<Settings>,
     session: LocalSession,
     primary: Option<Primary>,
@@ -175,6 +177,7 @@ impl Worker<'_> {
                 Ok(instance) => primary::stop(&instance, is_responsive).await?,
                 Err(_) => drop(self.shared.probe().await?),
             }
+            self.settings = None;
             self.shared.may_be_primary.set(false);
             self.shared.is_hung.set(false);
             return Ok(OpOutcome::Ok);
@@ -186,8 +189,17 @@ impl Worker<'_> {
         let Some(ReplicationDuty::Lead(duty)) = leading.ok().and_then(Result::ok).map(|duty| duty.0.clone()) else {
             bail!("this node is not known to have every acknowledged write");
         };
+        self.take_over(&instance)?;
         let settings = cached_settings(&mut self.settings, &instance).await?;
         primary::start(&instance, settings, &duty).await.map(|()| OpOutcome::Ok)
+    }
+
+    fn take_over(&mut self, instance: &Instance) -> anyhow::Result<()> {
+        if self.lock.is_none() {
+            self.lock =
+                Some(instance.try_lock(DRIVER_LOCK)?.context("the driver of the previous hearthd is still working")?);
+        }
+        Ok(())
     }
 
     async fn step_and_pause(&mut self, last_report: &mut Option<ReplicationReport>) {
@@ -232,13 +244,17 @@ impl Worker<'_> {
         self.primary.take_if(|_| !is_primary || !matches!(duty, ReplicationDuty::Lead(_)));
         self.replica.take_if(|replica| !matches!(&duty, ReplicationDuty::Follow(duty) if replica.is_for(duty)));
 
+        if duty != ReplicationDuty::Hold {
+            self.take_over(&instance)?;
+        }
+
         match &duty {
             ReplicationDuty::Lead(duty) if is_primary => {
                 let server = (&instance, cached_settings(&mut self.settings, &instance).await?, &mut self.session);
                 self.primary.get_or_insert_default().lead(server, (duty, &password), report).await
             }
             ReplicationDuty::Follow(duty) => {
-                let Some(_lock) = instance.try_lock()? else {
+                let Some(_lock) = instance.try_lock(DATA_LOCK)? else {
                     (report.state, self.settings, self.replica) = (ServerState::Copying, None, None);
                     return Ok(());
                 };
@@ -256,7 +272,7 @@ impl Worker<'_> {
                 Ok(())
             }
             ReplicationDuty::Stop if report.state == ServerState::Connecting => {
-                report.state = ServerState::Stopped;
+                (report.state, self.settings) = (ServerState::Stopped, None);
                 instance.shut_down().await.context("cannot stop the replica")
             }
             _ => Ok(()),
@@ -264,7 +280,7 @@ impl Worker<'_> {
     }
 }
 
-/// Returns the operator's settings, which are read only once. A later error in the files then cannot prevent a failover.
+/// Returns the operator's settings, which are read once for each run of the server. A later error in the files then cannot prevent a failover.
 async fn cached_settings<'a>(cache: &'a mut Option<Settings>, instance: &Instance) -> anyhow::Result<&'a Settings> {
     match cache {
         Some(settings) => Ok(settings),

@@ -13,6 +13,10 @@ use std::process::Stdio;
 use tokio::process::Command;
 
 const OLDEST_VERSION: u32 = 14;
+/// The lock that keeps the driver from starting the server during a rebuild.
+pub(crate) const DATA_LOCK: &str = "data.lock";
+/// The lock that a driver holds until it exits, so that it cannot apply an outdated duty after its successor has begun.
+pub(crate) const DRIVER_LOCK: &str = "driver.lock";
 
 /// One PostgreSQL server on this node.
 #[derive(Clone, Debug)]
@@ -43,7 +47,7 @@ impl ControlData {
 }
 
 /// Returns the major version of the server whose configuration is in `config`.
-fn major_version(config: &Path) -> Option<u32> {
+pub(crate) fn major_version(config: &Path) -> Option<u32> {
     let stored = fs::read_to_string(config.join("PG_VERSION")).ok();
     stored
         .and_then(|text| text.trim().parse().ok())
@@ -115,9 +119,9 @@ impl Instance {
         }
     }
 
-    /// Locks the data against a rebuild and against the driver of a previous daemon. Returns `None` if one of them has it.
-    pub(crate) fn try_lock(&self) -> anyhow::Result<Option<File>> {
-        let file = File::options().append(true).create(true).open(self.own_file("lock")?)?;
+    /// Takes one of the locks. Returns `None` if another process has it.
+    pub(crate) fn try_lock(&self, name: &str) -> anyhow::Result<Option<File>> {
+        let file = File::options().append(true).create(true).open(self.own_file(name)?)?;
         match file.try_lock() {
             Ok(()) => Ok(Some(file)),
             Err(TryLockError::WouldBlock) => Ok(None),

@@ -2,7 +2,7 @@
 
 use crate::REPLICATION_ROLE;
 use crate::files::{self, STAMP_FILE, StampFile};
-use crate::instance::{Instance, run};
+use crate::instance::{DATA_LOCK, Instance, run};
 use crate::process::POLL_INTERVAL;
 use crate::progress::ProgressTracker;
 use crate::session::{LocalSession, Row, Session};
@@ -46,7 +46,7 @@ fn apply_duty(instance: &Instance, settings: &Settings, duty: &PrimaryDuty) -> a
 /// A standby first ends its replication and replays all that it has received. A server that was the primary is started as
 /// such. A promotion would begin a timeline that its replicas do not know, and one of them could later take the same number.
 pub(crate) async fn start(instance: &Instance, settings: &Settings, duty: &PrimaryDuty) -> anyhow::Result<()> {
-    let _lock = instance.try_lock()?.context("the data is being copied")?;
+    let _lock = instance.try_lock(DATA_LOCK)?.context("the data is being copied")?;
     ensure!(!instance.rewind_marker().exists(), "the data is damaged, because a rewind was interrupted");
     let is_same_lineage = instance.stamp().is_some_and(|stamp| stamp.lineage == duty.stamp.lineage);
     ensure!(is_same_lineage || duty.is_forced, "{} does not hold the data of this cluster", instance.data.display());

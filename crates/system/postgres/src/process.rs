@@ -2,7 +2,7 @@
 
 use crate::files;
 use crate::instance::{Instance, last_error};
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs::{self, File};
@@ -87,12 +87,25 @@ impl Instance {
     /// Returns the error for a server that has exited, with the reason from its log.
     pub(crate) fn exit_error(&self) -> anyhow::Error {
         let read_tail = || -> anyhow::Result<Vec<u8>> {
-            let (mut log, mut tail) = (File::open(self.log_file()?)?, Vec::new());
+            // With `logging_collector`, the server names its own file here.
+            let collected = fs::read_to_string(self.data.join("current_logfiles")).unwrap_or_default();
+            let collected = collected.lines().find_map(|line| Some(self.data.join(line.strip_prefix("stderr ")?)));
+            let newest = collected
+                .into_iter()
+                .chain([self.log_file()?])
+                .max_by_key(|path| path.metadata().and_then(|it| it.modified()).ok());
+            let (mut log, mut tail) = (File::open(newest.unwrap_or_default())?, Vec::new());
             log.seek(SeekFrom::Start(log.metadata()?.len().saturating_sub(LOG_TAIL_BYTES)))?;
             log.read_to_end(&mut tail)?;
             Ok(tail)
         };
-        anyhow::anyhow!("PostgreSQL has exited: {}", last_error(&read_tail().unwrap_or_default()))
+        // A log on a full disk does not show the reason.
+        match nix::sys::statvfs::statvfs(&self.data) {
+            Ok(disk) if disk.blocks_available() == 0 => {
+                anyhow!("PostgreSQL has exited, and the disk of {} is full", self.data.display())
+            }
+            _ => anyhow!("PostgreSQL has exited: {}", last_error(&read_tail().unwrap_or_default())),
+        }
     }
 
     /// Shuts the server down. A primary sends its last record to the replicas first, so that it can follow one of them without

@@ -1,7 +1,7 @@
 //! Replaces the local data with a new copy of the primary.
 
 use crate::files;
-use crate::instance::Instance;
+use crate::instance::{DATA_LOCK, Instance};
 use crate::session::Source;
 use anyhow::{Context, ensure};
 use hearth_types::NodeName;
@@ -29,7 +29,8 @@ pub fn rebuild(
     crate::new_runtime()?.block_on(async {
         let instance = Instance::locate(node, args).await?;
         let source = retry(async || Source::connect(&instance, primary, password).await).await?;
-        let _lock = retry(async || instance.try_lock()?.context("a rewind or another copy is in progress")).await?;
+        let _lock =
+            retry(async || instance.try_lock(DATA_LOCK)?.context("a rewind or another copy is in progress")).await?;
         ensure!(!instance.is_running_as_primary(), "PostgreSQL is running as a primary on this node");
         replace_data(&instance, &source, password).await
     })

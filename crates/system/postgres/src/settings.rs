@@ -2,7 +2,7 @@
 
 use crate::REPLICATION_ROLE;
 use crate::files::write_if_changed;
-use crate::instance::{ControlData, Instance};
+use crate::instance::{ControlData, Instance, major_version};
 use anyhow::Context;
 use hearth_types::NodeName;
 use std::fs;
@@ -131,10 +131,15 @@ impl Settings {
         let retained = 1 << quarter.max(MIN_RETAINED_LOG).ilog2();
         // A rewind reads the log back to the last common checkpoint, which no slot retains.
         let kept = self.max_wal_size.min(retained);
-        let common = format!(
+        let mut common = format!(
             "# Hearth rewrites this file.\nsynchronous_commit = on\nfsync = on\nfull_page_writes = on\nwal_log_hints = on\n\
              max_slot_wal_keep_size = {retained}MB\nwal_keep_size = {kept}MB\n"
         );
+
+        if major_version(&instance.data) == Some(14) {
+            // Debian names a directory in /run, which only pg_ctlcluster creates.
+            common += "stats_temp_directory = pg_stat_tmp\n";
+        }
 
         Ok(common
             + &match role {

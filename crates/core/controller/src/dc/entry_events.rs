@@ -135,7 +135,7 @@ fn report_entry(cx: &mut Context<'_>, outages: &Outages, entry: &Entry, is_edit:
         }
         Entry::InSync { resource, update, .. } => return report_in_sync_update(cx, resource, update),
         Entry::Promote { resource, node, by, .. } => {
-            let text = format!("{by} has forced the promotion of {node}. Writes that it has not received are lost.");
+            let text = format!("{by} has chosen {node} as the primary. The other nodes need a new copy of its data.");
             (Severity::Warning, "promotion-forced", resource.to_string(), text)
         }
         Entry::RaiseWireVersion { version, .. } => version_raised_event(*version),

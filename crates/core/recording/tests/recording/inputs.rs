@@ -11,7 +11,7 @@ use hearth_wire::{Message, PacketErrorKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const LAST_CHECKED_KIND: usize = 56;
+const LAST_CHECKED_KIND: usize = 57;
 
 /// Returns the index of an input's kind in [`sample_inputs`]. A new kind must be added to both.
 fn kind_index(input: &Input) -> usize {
@@ -72,6 +72,7 @@ fn kind_index(input: &Input) -> usize {
         Input::OutageHistory(_) => 53,
         Input::Host(_) => 54,
         Input::FilesChanged(..) => 55,
+        Input::Replication { .. } => 56,
     }
 }
 
@@ -231,6 +232,14 @@ fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input;
         ),
         Input::Host(hearth_controller::HostFacts { is_disabled_at_boot: true, ..Default::default() }),
         Input::FilesChanged("one file".into()),
+        Input::Replication {
+            resource: "replicated::postgresql::/db".into(),
+            report: serde_json::from_str(
+                r#"{"state":"primary","problem":"x","stamp":{"lineage":1,"revision":2,"is_alone":false},
+                    "replicas":{"b":["Current",0]},"confirmed_revision":2}"#,
+            )
+            .unwrap(),
+        },
     ]
 }
 

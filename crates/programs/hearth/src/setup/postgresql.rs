@@ -70,8 +70,11 @@ impl Database {
             let words =
                 ["check_replica", &database.config, &database.programs, &database.data, &database.version.to_string()];
             if let Some(reason) = call(node, &words, "")?.lines().next() {
-                let help = "install the same version as on the first host, and move any data of its own away".into();
-                return Err(refusal(format!("{} cannot become a replica: {}", node.name, sanitize(reason)), help));
+                let (reason, remedy) = reason.split_once("; ").unwrap_or((reason, ""));
+                return Err(refusal(
+                    format!("{} cannot become a replica: {}", node.name, sanitize(reason)),
+                    sanitize(remedy),
+                ));
             }
         }
         Ok(database)

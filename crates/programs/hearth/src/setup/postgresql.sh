@@ -32,16 +32,16 @@ data_directory() {
 }
 
 # check_replica CONFIG PROGRAMS DATA VERSION: prints why this host cannot become a replica. PostgreSQL numbers the objects that
-# users create from 16384, and names their files after these numbers.
+# users create from 16384, and names their files after these numbers. A dropped table leaves an empty file until the next checkpoint.
 check_replica() {
     if ! "$2/postgres" --version 2>/dev/null | grep -q " $4[.a-z]"; then
-        echo "PostgreSQL $4 is not installed in $2"
+        echo "PostgreSQL $4 is not installed in $2; install it"
         return
     fi
     for data in "$3" "$(data_directory "$1" "$2")"; do
         [ -d "$data/base" ] || continue
-        if find "$data/base" "$data/pg_tblspc" -mindepth 1 -printf '%f\n' | awk '$0 + 0 >= 16384 { found = 1 } END { exit !found }'; then
-            echo "its own database in $data is not empty"
+        if find "$data/base" "$data/pg_tblspc" -mindepth 1 ! -empty -printf '%f\n' | awk '$0 + 0 >= 16384 { found = 1 } END { exit !found }'; then
+            echo "its own database in $data is not empty; save and drop its tables and databases, or stop that server and move the directory away"
             return
         fi
     done

@@ -19,6 +19,7 @@ use hearth_types::replication::{PASSWORD_FILE, parse_password};
 use hearth_types::resource::check::HealthCheck;
 use hearth_types::{AddressSpec, Readiness, ReadinessError, ResourceSpec};
 use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -58,6 +59,9 @@ impl ReadinessContext<'_> {
                 let path = self.scripts.ha_dir.join(PASSWORD_FILE);
                 match parse_password(&std::fs::read_to_string(&path).unwrap_or_default()) {
                     "" => Err(ReadinessError::Failed(format!("{} is missing or empty", path.display()))),
+                    _ if path.metadata().is_ok_and(|file| file.mode() & 0o007 != 0) => Err(ReadinessError::Failed(
+                        format!("every user has access to {}; run chmod 600", path.display()),
+                    )),
                     _ => Ok("it has the password for the replication"),
                 }
             }

@@ -186,7 +186,7 @@ esac"#;
     site.write_ocf_agent("web", agent_text);
 
     assert_eq!(site.run(agent_request(OpAction::Start, "web", &[])).await, OpOutcome::Ok);
-    let master = site.read_file("web.pid").trim().parse().expect("a number");
+    let master: i32 = site.read_file("web.pid").trim().parse().expect("a number");
     let masters: Vec<procfs::ProcessStat> = site.processes().into_iter().filter(|stat| stat.pid == master).collect();
     procfs::signal_all(&masters, Signal::SIGKILL);
 
