@@ -5,6 +5,10 @@ use crate::apply::SERVER_SCRIPT;
 use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed, ms};
 use hearth_api::{AttributeScope, AttributeView, Status};
 use hearth_lab::{ConfigFiles, Net, now, wait_until};
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, TcpListener};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 const FAST_CHECK_CONFIG: &str = "monitor 100ms needs\nfall 2\nrise 2\n";
@@ -72,6 +76,46 @@ fn the_address_follows_a_required_check() {
     });
     testbed.wait_until_served_by("a", set_flag(&testbed, "a", "sick", false));
     assert_eq!(testbed.sample(started_at, now()).ownership.overlap, 0);
+}
+
+/// Answers every request on port 8008 of a node with the returned status, until that is dropped.
+fn serve_role(testbed: &Testbed, node: &str, status: u16) -> Arc<AtomicU16> {
+    let listen = || Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 8008))?);
+    let listener = testbed.cluster.lab.host(node).unwrap().in_network(listen).unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let status = Arc::new(AtomicU16::new(status));
+    let shared = Arc::downgrade(&status);
+    std::thread::spawn(move || {
+        while let Some(status) = shared.upgrade().map(|status| status.load(Ordering::Relaxed)) {
+            let Ok((mut stream, _)) = listener.accept() else {
+                std::thread::sleep(Duration::from_millis(5));
+                continue;
+            };
+            let _ = stream.read(&mut [0; 1024]);
+            let _ = write!(stream, "HTTP/1.1 {status} Role\r\nContent-Length: 0\r\n\r\n");
+        }
+    });
+    status
+}
+
+/// Harm: a cluster that follows Patroni is always degraded, or is healthy with a broken replica or two primaries.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_check_for_the_primary_is_healthy_on_exactly_one_node() {
+    let testbed = new_pair("10.77.0.50/24/eth0 needs::http://127.0.0.1:8008/primary", FAST_CHECK_CONFIG);
+    let (a, b) = (serve_role(&testbed, "a", 200), serve_role(&testbed, "b", 503));
+    let testbed = testbed.start_all();
+    let await_health = |node| testbed.wait_for_status(node, "the health is ok", |status| status.health == "ok");
+    await_health("a");
+
+    b.store(500, Ordering::Relaxed);
+    await_summary(&testbed, "a", "There is no backup node: b fails the check");
+    b.store(200, Ordering::Relaxed);
+    await_summary(&testbed, "a", "a and b each claim to be the primary");
+    let demoted_at = now();
+    a.store(503, Ordering::Relaxed);
+    testbed.wait_until_served_by("b", demoted_at);
+    await_health("b");
 }
 
 /// Harm: an imported check or notify script is not run, or an edit of its line has no effect.

@@ -95,6 +95,9 @@ pub(crate) fn rebuild(socket: &Path, options: &RebuildOptions) -> Result<Exit, C
                 "run this command on the node that needs one",
             ));
         }
+        Some(_) if view.primary.as_ref() == Some(local) => {
+            return Err(refusal(format!("{local} is the primary of {}", view.group), "run this command on a replica"));
+        }
         Some(replica) if replica.in_sync => {
             return Err(refusal(
                 format!("{local} has every acknowledged write of {}", view.group),
@@ -104,7 +107,7 @@ pub(crate) fn rebuild(socket: &Path, options: &RebuildOptions) -> Result<Exit, C
         Some(_) => {}
     }
     let no_primary = || refusal(format!("{} has no primary to copy from", view.group), "see `hearth status`");
-    let primary = view.primary.as_ref().filter(|primary| *primary != local).ok_or_else(no_primary)?;
+    let primary = view.primary.as_ref().ok_or_else(no_primary)?;
     let path = options.directory.join(PASSWORD_FILE);
     let password = std::fs::read_to_string(&path).map_err(|error| {
         refusal(

@@ -1,5 +1,6 @@
 //! The driver process. It reads commands from the daemon, and works on its duty in short steps.
 
+use crate::config_error::find_error;
 use crate::instance::{DATA_LOCK, DRIVER_LOCK, Instance};
 use crate::primary::{self, Primary};
 use crate::replica::{NeedsRebuild, Replica, check_data};
@@ -15,7 +16,7 @@ use std::io::Write;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The pause between two steps.
 const STEP_INTERVAL: Duration = Duration::from_millis(200);
@@ -23,6 +24,8 @@ const STEP_INTERVAL: Duration = Duration::from_millis(200);
 const SHORT_INTERVAL: Duration = Duration::from_millis(20);
 /// The pause after a step of a replica has failed.
 const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which the files of a running server are checked for errors.
+const CONFIG_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The time for which a start waits for the duty of the primary, which needs one more entry after a boot.
 const DUTY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -53,6 +56,7 @@ pub fn run_driver(node: &str, args: Vec<String>) -> anyhow::Result<()> {
         duties,
         lock: None,
         settings: None,
+        config_check: None,
         session: LocalSession::default(),
         primary: None,
         replica: None,
@@ -137,6 +141,8 @@ struct Worker<'a> {
     duties: watch::Receiver<(ReplicationDuty, String)>,
     lock: Option<std::fs::File>,
     settings: Option<Settings>,
+    /// The time and the result of the last check of the configuration.
+    config_check: Option<(Instant, Option<String>)>,
     session: LocalSession,
     primary: Option<Primary>,
     replica: Option<Replica>,
@@ -214,6 +220,7 @@ impl Worker<'_> {
             report.problem = Some(format!("{error:#}"));
         }
         self.shared.is_hung.set(self.session.is_hung());
+        report.problem = report.problem.or(self.check_configuration(report.state).await);
 
         let pause = match report.state {
             ServerState::Failed | ServerState::NeedsRebuild => FAILURE_INTERVAL,
@@ -229,6 +236,17 @@ impl Worker<'_> {
             () = sleep(pause), if self.duties.has_changed().is_ok() => {}
             else => {}
         }
+    }
+
+    /// Returns the error in the files of a running server. The result is kept for a while.
+    async fn check_configuration(&mut self, state: ServerState) -> Option<String> {
+        let is_working = matches!(state, ServerState::Primary | ServerState::Streaming) && !self.session.is_silent();
+        self.config_check.take_if(|(at, _)| !is_working || at.elapsed() >= CONFIG_CHECK_INTERVAL);
+        if is_working && self.config_check.is_none() {
+            let error = find_error(&self.shared.instance().await.ok()?, &mut self.session).await.ok().flatten();
+            self.config_check = Some((Instant::now(), error.map(|error| error.to_string())));
+        }
+        self.config_check.clone()?.1
     }
 
     async fn step(&mut self, report: &mut ReplicationReport) -> anyhow::Result<()> {

@@ -5,6 +5,7 @@
 //! never follows a link that this user has placed in a data directory.
 #![forbid(unsafe_code)]
 
+mod config_error;
 mod driver;
 mod files;
 mod instance;

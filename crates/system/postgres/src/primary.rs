@@ -1,12 +1,13 @@
 //! Starts and stops the primary, and makes its commits wait for the synchronous replicas.
 
 use crate::REPLICATION_ROLE;
+use crate::config_error::{ConfigError, find_error};
 use crate::files::{self, STAMP_FILE, StampFile};
 use crate::instance::{DATA_LOCK, Instance, run};
 use crate::process::POLL_INTERVAL;
 use crate::progress::ProgressTracker;
 use crate::session::{LocalSession, Row, Session};
-use crate::settings::{Role, Settings, replica_name, standby_names};
+use crate::settings::{Role, SETTINGS_INTERVAL, Settings, replica_name, standby_names};
 use anyhow::{Context, bail, ensure};
 use hearth_types::NodeName;
 use hearth_types::replication::{PrimaryDuty, ReplicaProgress, ReplicationReport};
@@ -17,8 +18,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// The time for the checkpoint before a stop, which keeps the shutdown short.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The interval at which unchanged settings are written again, because they depend on the free space.
-const SETTINGS_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval at which a promotion is requested again.
+const PROMOTE_INTERVAL: Duration = Duration::from_millis(250);
+/// The time after which a list of replicas that the server has not loaded counts as refused.
+const RELOAD_TIMEOUT: Duration = Duration::from_millis(500);
 /// The shortest time between two changes of the reported lags. Each change is a write to the state of all nodes.
 const LAG_INTERVAL: Duration = Duration::from_secs(5);
 /// The lag in bytes below which 0 is reported.
@@ -63,19 +66,20 @@ pub(crate) async fn start(instance: &Instance, settings: &Settings, duty: &Prima
         launch_for_promotion(instance).await?;
     }
 
-    let mut is_requested = false;
+    let mut requested_at = None;
     loop {
         if instance.postmaster().is_none() {
             // A standby exits if the rest of its log raises one of the limits.
             if !std::mem::take(&mut may_restart) {
                 return Err(instance.exit_error());
             }
-            is_requested = false;
             launch_for_promotion(instance).await?;
         } else if instance.standby_signal().exists() {
-            // This fails until the server has finished its crash recovery.
-            is_requested = is_requested
-                || run(instance.command("pg_ctl").args(["promote", "-W", "-D"]).arg(&instance.data)).await.is_ok();
+            // The request fails during a crash recovery, and a server that is only just starting discards it.
+            if requested_at.is_none_or(|at: Instant| at.elapsed() >= PROMOTE_INTERVAL) {
+                let request = run(instance.command("pg_ctl").args(["promote", "-W", "-D"]).arg(&instance.data)).await;
+                requested_at = request.is_ok().then(Instant::now);
+            }
         } else {
             match session.query(instance, "SELECT pg_is_in_recovery()").await {
                 Ok(rows) if !rows[0].is_true(0) => return Ok(()),
@@ -135,6 +139,8 @@ async fn checkpoint(instance: Instance, count: usize) -> anyhow::Result<()> {
 pub(crate) struct Primary {
     /// The duty that the files hold, and the time at which they were written.
     applied: Option<(PrimaryDuty, Instant)>,
+    /// The time at which the duty has last changed.
+    changed_at: Option<Instant>,
     /// The password that the replication role is known to have.
     password: Option<String>,
     /// The time since which the server has had another list of replicas than the files.
@@ -161,6 +167,7 @@ impl Primary {
     ) -> anyhow::Result<()> {
         if self.applied.as_ref().is_none_or(|(applied, _)| applied != duty) {
             (self.applied, self.target, self.is_confirmed, self.outdated_since) = (None, None, false, None);
+            self.changed_at = Some(Instant::now());
         }
         if self.outdated_since.is_some()
             || self.applied.as_ref().is_none_or(|(_, at)| at.elapsed() >= SETTINGS_INTERVAL)
@@ -183,19 +190,24 @@ impl Primary {
             tokio::spawn(checkpoint(instance.clone(), 1));
         }
 
-        if duty.synchronous.is_empty() || server.text(1) != standby_names(&duty.synchronous) {
-            (self.barrier, self.commits_wait) =
-                (None, self.commits_wait && !duty.synchronous.is_empty() && !server.text(1).is_empty());
+        if duty.synchronous.is_empty() || server.text(1).is_empty() {
+            (self.barrier, self.commits_wait) = (None, false);
         }
         if server.text(1) != standby_names(&duty.synchronous) {
             (self.target, self.is_confirmed) = (None, false);
-            if self.outdated_since.get_or_insert_with(Instant::now).elapsed() >= duty.stall_timeout {
+            if self.outdated_since.get_or_insert_with(Instant::now).elapsed() >= RELOAD_TIMEOUT {
+                // Commits may be waiting for a replica that is gone.
+                find_error(instance, session).await?.as_ref().map(ConfigError::disable_line).transpose()?;
                 instance.reload();
-                bail!("PostgreSQL has not loaded its list of synchronous replicas; check postgresql.conf for errors");
+                bail!("PostgreSQL has not loaded its list of synchronous replicas");
             }
             return Ok(());
         }
-        self.outdated_since = None;
+        if self.outdated_since.take().is_some_and(|since| since.elapsed() >= RELOAD_TIMEOUT) {
+            // Each process reads the files at its own time, so only this session may have seen them without the error.
+            instance.reload();
+            return Ok(());
+        }
         self.confirm(instance, duty, position, &senders).await?;
         report.confirmed_revision = self.is_confirmed.then_some(duty.stamp.revision);
         Ok(())
@@ -239,7 +251,7 @@ impl Primary {
 
     /// Returns true if the next sample should be taken soon, because a change of the set is waiting for it.
     pub(crate) fn is_confirming(&self) -> bool {
-        self.applied.as_ref().is_some_and(|(_, at)| !self.is_confirmed && at.elapsed() < Duration::from_secs(1))
+        !self.is_confirmed && self.changed_at.is_some_and(|at| at.elapsed() < Duration::from_secs(1))
     }
 
     fn track_replicas(

@@ -3,7 +3,7 @@
 use crate::files;
 use crate::instance::{Instance, last_error, run};
 use crate::session::{LocalSession, QUERY_TIMEOUT, Source};
-use crate::settings::{Role, Settings};
+use crate::settings::{Role, SETTINGS_INTERVAL, Settings};
 use anyhow::{bail, ensure};
 use hearth_types::replication::{ReplicaDuty, ServerState};
 use std::time::Duration;
@@ -38,8 +38,7 @@ impl std::fmt::Display for NeedsRebuild {
 /// The driver's knowledge about a replica of one primary.
 pub(crate) struct Replica {
     duty: ReplicaDuty,
-    /// The password with which the settings were written.
-    applied_password: Option<String>,
+    applied_at: Option<Instant>,
     /// The last time at which the server was started, was streaming or had replayed something.
     active_at: Instant,
     launched_at: Option<Instant>,
@@ -55,7 +54,7 @@ impl Replica {
     pub(crate) fn new(duty: &ReplicaDuty) -> Replica {
         Replica {
             duty: duty.clone(),
-            applied_password: None,
+            applied_at: None,
             active_at: Instant::now(),
             launched_at: None,
             limits: None,
@@ -81,9 +80,9 @@ impl Replica {
             // Hearth has not started it, and clients must not write to it.
             instance.shut_down().await?;
         }
-        if self.applied_password.as_deref() != Some(password) {
+        if self.applied_at.is_none_or(|at| at.elapsed() >= SETTINGS_INTERVAL) {
             settings.apply(instance, Role::Replica(&duty.hosts, password))?;
-            self.applied_password = Some(password.to_owned());
+            self.applied_at = Some(Instant::now());
         }
         if instance.postmaster().is_none() {
             return self.start(instance, settings, password).await;

@@ -16,7 +16,7 @@ pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time without any response after which the local server counts as hung. An error is a response.
 const HANG_TIMEOUT: Duration = Duration::from_secs(10);
 /// The age at which the local session is replaced. Only a new connection shows that the postmaster works.
-const MAX_SESSION_AGE: Duration = Duration::from_secs(30);
+const MAX_SESSION_AGE: Duration = Duration::from_secs(5);
 /// Keeps the driver's own commits from waiting for a replica, and the operator's defaults from ending its queries.
 const SESSION_OPTIONS: &str =
     "-c synchronous_commit=local -c statement_timeout=0 -c search_path=pg_catalog -c default_transaction_read_only=off";

@@ -8,6 +8,7 @@ use hearth_types::NodeName;
 use std::fs;
 use std::hash::Hasher;
 use std::path::Path;
+use std::time::Duration;
 
 /// The settings that decide what a commit means and where a replica connects. `ALTER SYSTEM` must not override them.
 const PROTECTED_SETTINGS: [&str; 7] = [
@@ -31,6 +32,9 @@ const LIMITS: [(&str, &str); 5] = [
 const MIN_RETAINED_LOG: u64 = 64;
 /// The time after which both ends give up a silent replication connection. Until then, its slot refuses a new one.
 const CONNECTION_TIMEOUT: &str = "5s";
+
+/// The interval at which the settings are written again. They depend on the free space, and an operator may have overridden them.
+pub(crate) const SETTINGS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The role for which the settings are written.
 #[derive(Clone, Copy)]
@@ -68,8 +72,14 @@ fn quote(value: &str) -> String {
     format!("'{}'", value.replace('\\', "\\\\").replace('\'', "\\'"))
 }
 
+/// Returns true if a line of a configuration file sets one of the [`PROTECTED_SETTINGS`].
+fn is_protected(line: &[u8]) -> bool {
+    let name = line.trim_ascii().split(|byte| b" \t=".contains(byte)).next().unwrap_or_default();
+    PROTECTED_SETTINGS.iter().any(|protected| protected.as_bytes().eq_ignore_ascii_case(name))
+}
+
 /// Rewrites the lines of a file, which may be in any encoding. Returns true if it has changed.
-fn edit_lines(path: &Path, edit: impl FnOnce(&mut Vec<Vec<u8>>)) -> anyhow::Result<bool> {
+pub(crate) fn edit_lines(path: &Path, edit: impl FnOnce(&mut Vec<Vec<u8>>)) -> anyhow::Result<bool> {
     let text = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let before = Vec::from_iter(
         text.split_inclusive(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\n").unwrap_or(line).to_vec()),
@@ -172,11 +182,13 @@ impl Settings {
     fn edit_operator_files(&self, instance: &Instance, own_file: &Path) -> anyhow::Result<bool> {
         // The last value of a setting wins. A backup that is restored elsewhere does not find the file, and ignores it.
         let include =
-            format!("include_if_exists = {} # Hearth keeps this line last", quote(&own_file.to_string_lossy()))
-                .into_bytes();
+            format!("include_if_exists = {} # Hearth's settings", quote(&own_file.to_string_lossy())).into_bytes();
         let mut has_changed = edit_lines(&instance.config_file(), |lines| {
-            lines.retain(|line| line.trim_ascii_end() != include);
-            lines.push(include);
+            let last = lines.iter().rfind(|line| is_protected(line) || line.trim_ascii().starts_with(b"include"));
+            if last.is_none_or(|line| line.trim_ascii_end() != include) {
+                lines.retain(|line| line.trim_ascii_end() != include);
+                lines.push(include);
+            }
         })?;
 
         has_changed |= edit_lines(Path::new(&self.hba_file), |lines| {
@@ -189,10 +201,6 @@ impl Settings {
             }
         })?;
 
-        let is_protected = |line: &[u8]| {
-            let name = line.trim_ascii().split(|byte| b" =".contains(byte)).next().unwrap_or_default();
-            PROTECTED_SETTINGS.iter().any(|protected| protected.as_bytes().eq_ignore_ascii_case(name))
-        };
         let altered = instance.data.join("postgresql.auto.conf");
         Ok(has_changed | (altered.exists() && edit_lines(&altered, |lines| lines.retain(|line| !is_protected(line)))?))
     }

@@ -344,6 +344,7 @@ fn describe_replica(group: &str, replica: &ReplicaView) -> String {
         }
         ServerState::Copying => format!("{node} is copying the data of {group}."),
         _ if replica.problem.is_some() => format!("The server of {group} on {node} has a problem{problem}."),
+        ServerState::Stopped => format!("The replica of {group} on {node} is stopped."),
         _ => format!("{node} is catching up with {group}, and cannot be promoted yet."),
     }
 }

@@ -27,3 +27,14 @@ fn only_a_written_limit_counts_as_a_choice() {
         assert_eq!(risk_with(constraint, attribute), risk, "{constraint}");
     }
 }
+
+/// Harm: `hearth setup` and `hearth check` claim that a replicated database would not fail over.
+#[test]
+fn a_replicated_database_fails_over_without_a_fence() {
+    let line = "a replicated::postgresql::/db 192.0.2.8/24/eth0";
+    let config = host::parse_haresources("node a b\nwitness c", line).config.unwrap();
+    let preview = HealthyPreview::offline(&config).with_nodes(&config.cluster.nodes).settled();
+    assert_eq!(preview.node_of(&config.resources.groups[0].id), config.cluster.nodes.first());
+    let forecast = preview.forecast();
+    assert_eq!(Vec::from_iter(forecast.risks().map(|(.., risk)| risk)), Vec::<&Risk>::new());
+}

@@ -143,6 +143,7 @@ pub(crate) fn describe_resource(resource: &ResourceSpec, system: &LocalEnvironme
             let kind = if fstype.is_empty() { String::new() } else { format!(", {fstype}") };
             format!("mounts {device} at {directory}{kind}")
         }
+        ResourceKind::Script if resource.is_replicated() => "the primary; the other nodes run replicas".into(),
         ResourceKind::Script
             if hearth_runtime::director::director_file_name(resource).is_some() && !system.is_site_script(resource) =>
         {

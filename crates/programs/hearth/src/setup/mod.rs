@@ -127,7 +127,8 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
     if status.contains(NOT_HEALTHY_MESSAGE) {
         return Ok(Exit::Negative);
     }
-    offer_drill(&nodes[0], options, tests.check == Some(format!("http://{ip}/")))
+    let web_port = (tests.check == Some(format!("http://{ip}/"))).then_some(80);
+    offer_drill(&nodes[0], options, web_port.or(database.map(|database| database.port)))
 }
 
 /// Returns the options with the Compose projects and containers among the services.
@@ -161,9 +162,10 @@ fn check_words(options: &SetupOptions) -> Result<(), CliError> {
 }
 
 /// Runs a drill on `node` if the operator agrees, and otherwise shows its command.
-fn offer_drill(node: &SurveyedNode, options: &SetupOptions, serves_http: bool) -> Result<Exit, CliError> {
+fn offer_drill(node: &SurveyedNode, options: &SetupOptions, port: Option<u16>) -> Result<Exit, CliError> {
     let name = &options.name;
-    let command = format!("hearth drill {}{}", quote_argument(name), if serves_http { " --port 80" } else { "" });
+    let port = port.map(|port| format!(" --port {port}")).unwrap_or_default();
+    let command = format!("hearth drill {}{port}", quote_argument(name));
     write_stdout(&format!("A drill moves {name} to another node and back, to prove that it starts there.\n"))?;
     if options.yes || !ask_yes("Type yes to run it now: ")? {
         write_stdout(&format!("To run it later, on {}: {command}\n", node.name))?;

@@ -18,6 +18,7 @@ pub(super) struct Database {
     version: u32,
     is_standby: bool,
     listens_everywhere: bool,
+    pub(super) port: u16,
 }
 
 /// Calls one of the shell functions on a node. `suffix` follows the call in the script.
@@ -28,7 +29,8 @@ fn call(node: &SurveyedNode, words: &[&str], suffix: &str) -> Result<String, Cli
 
 impl Database {
     fn parse(line: &str) -> Option<Database> {
-        let ["server", programs, data, file, version, standby, listens] = Vec::from_iter(line.split(' '))[..] else {
+        let ["server", programs, data, file, version, standby, listens, port] = Vec::from_iter(line.split(' '))[..]
+        else {
             return None;
         };
         Some(Database {
@@ -38,6 +40,7 @@ impl Database {
             version: version.parse().ok()?,
             is_standby: standby == "t",
             listens_everywhere: listens == "t",
+            port: port.parse().ok()?,
         })
     }
 
@@ -73,7 +76,7 @@ impl Database {
                 let (reason, remedy) = reason.split_once("; ").unwrap_or((reason, ""));
                 return Err(refusal(
                     format!("{} cannot become a replica: {}", node.name, sanitize(reason)),
-                    sanitize(remedy),
+                    sanitize(remedy).into(),
                 ));
             }
         }
@@ -166,7 +169,7 @@ mod tests {
             ("/opt/pg/bin", "/srv/15/db", "::/opt/pg/bin"),
         ] {
             let database =
-                Database::parse(&format!("server {programs} /data {config}/postgresql.conf 15 f t")).unwrap();
+                Database::parse(&format!("server {programs} /data {config}/postgresql.conf 15 f t 5432")).unwrap();
             assert_eq!(database.resource(), format!("replicated::postgresql::{config}{suffix}"));
         }
     }

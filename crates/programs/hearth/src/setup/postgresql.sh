@@ -10,8 +10,8 @@ query() {
         -p "$(sed -n 4p "$1/postmaster.pid")" -h "$(sed -n 5p "$1/postmaster.pid")" -c "$3"
 }
 
-# Prints one line for each running server: its programs, data, configuration file, version, whether it is a standby, and
-# whether it listens on all addresses.
+# Prints one line for each running server: its programs, data, configuration file, version, whether it is a standby,
+# whether it listens on all addresses, and its port.
 list_servers() {
     for process in /proc/[0-9]*; do
         case $(cat "$process/comm" 2>/dev/null) in postgres | postmaster) ;; *) continue ;; esac
@@ -21,7 +21,7 @@ list_servers() {
         [ "$(head -n 1 "$data/postmaster.pid" 2>/dev/null)" = "${process#/proc/}" ] || continue
         programs=$(dirname "$(readlink "$process/exe")")
         facts=$(query "$data" "$programs" "SELECT current_setting('config_file'), current_setting('server_version_num')::int / 10000,
-            pg_is_in_recovery(), current_setting('listen_addresses') IN ('*', '0.0.0.0')") || return
+            pg_is_in_recovery(), current_setting('listen_addresses') IN ('*', '0.0.0.0'), current_setting('port')") || return
         echo "server $programs $data $facts"
     done
 }

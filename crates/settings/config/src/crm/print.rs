@@ -189,6 +189,7 @@ impl CrmPrinter<'_> {
                 ];
                 Some(format!("ocf:heartbeat:Filesystem params{}", params.concat()))
             }
+            ResourceKind::Script if spec.is_replicated() => None,
             ResourceKind::Script if spec.is_check() => {
                 Some(format!("{CHECK_AGENT} params{}", format_parameter(CHECK_PARAMETER, &args.join("::"))))
             }

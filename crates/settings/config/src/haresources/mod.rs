@@ -298,7 +298,9 @@ impl<'a> ResourceReader<'a> {
             (Some(replaced), _) => self.build_replaced_agent(replaced, word, params, clone)?,
             (None, "IPaddr" | "IPaddr2" | "IPv6addr") => self.build_address(word, agent, rest)?,
             (None, "Filesystem") => self.build_filesystem(word, rest)?,
-            (None, REPLICATED_AGENT) if self.environment.script(agent).is_none() => {
+            (None, REPLICATED_AGENT)
+                if rest.starts_with("postgresql::") || self.environment.script(agent).is_none() =>
+            {
                 self.build_replicated(word, rest)?
             }
             (None, _) if params.is_empty() && !rest.is_empty() => {

@@ -192,3 +192,32 @@ fn an_interface_gets_its_local_name_everywhere_but_in_the_shared_resources() {
         assert!(parse_files(wrong, "", None).config.is_none(), "{wrong}");
     }
 }
+
+/// Harm: both nodes of a split pair accept writes, or two drivers control one database (R-SYNC-4).
+#[test]
+fn a_replicated_database_needs_a_majority_or_fence_devices() {
+    let errors = |ha_cf: &str, resources: &str, crm| {
+        let parsed = parse_files(ha_cf, &format!("alpha {resources} 192.0.2.8/24/eth0"), crm);
+        Vec::from_iter(parsed.diagnostics.iter().filter(|it| it.level == Level::Error).map(|it| it.code))
+    };
+    let (database, witness) = ("replicated::postgresql::/db", "witness gamma");
+    for (ha_cf, expected) in [
+        (witness, None),
+        ("node gamma", None),
+        ("stonith_host * fence_bmc pcmk_host_list=alpha,beta", None),
+        ("", Some("replicated-without-majority")),
+        ("unfenced_takeover yes", Some("replicated-without-majority")),
+        ("witness gamma\nwire_version 8", Some("replicated-wire-version")),
+    ] {
+        assert_eq!(errors(ha_cf, database, None), Vec::from_iter(expected), "{ha_cf}");
+    }
+
+    for word in
+        ["replicated", "replicated::mysql::/db", "replicated::postgresql::db", "replicated::postgresql::/a::/b::/c"]
+    {
+        assert_eq!(errors(witness, word, None), ["bad-replicated"], "{word}");
+    }
+    assert_eq!(errors(witness, &format!("{database} {database}/::/opt/bin"), None), ["owned-twice"]);
+    let primitive = "primitive db heartbeat:replicated params 1=postgresql 2=/db\n";
+    assert_eq!(errors(witness, "", Some(primitive)), ["bad-replicated"]);
+}

@@ -58,3 +58,14 @@ pub fn parse_crm_for_nodes(nodes: &str, crm: &str) -> ParseResult {
     };
     hearth_config::parse(&sources, &FakeHost)
 }
+
+pub fn parse_haresources(ha_cf: &str, haresources: &str) -> ParseResult {
+    let sources = Sources {
+        ha_cf: Some(format!("bcast eth0\n{ha_cf}\n")),
+        authkeys: Some("auth 1\n1 sha256 only-for-this-dry-run\n".into()),
+        authkeys_mode: Some(0o600),
+        haresources: Some(format!("{haresources}\n")),
+        ..Sources::default()
+    };
+    hearth_config::parse(&sources, &FakeHost)
+}
