@@ -6,6 +6,7 @@ import threading
 import time
 from collections.abc import Sequence
 from contextlib import closing, suppress
+from functools import partial
 from itertools import pairwise
 from typing import Any, NamedTuple
 
@@ -25,6 +26,7 @@ WRITE_TIMEOUT = 2
 # A replica returns no row instead of an error, which would flood its log.
 SCHEMA = """
 CREATE ROLE writer LOGIN;
+ALTER ROLE writer SET client_min_messages = error;
 CREATE TABLE writes (client int, number int, PRIMARY KEY (client, number));
 CREATE FUNCTION write_row(int, int) RETURNS TABLE (node text, wal_file text) SECURITY DEFINER LANGUAGE plpgsql AS $$
 BEGIN
@@ -48,7 +50,7 @@ class Acknowledgement(NamedTuple):
 
 
 def connect(site: Site, parameters: str) -> Any:
-    connection: Any = site.client.call_in_network(lambda: psycopg2.connect(f"{CONNECTION} {parameters}"))
+    connection: Any = site.client.call_in_network(partial(psycopg2.connect, f"{CONNECTION} {parameters}"))
     connection.autocommit = True
     return connection
 
@@ -145,7 +147,7 @@ class Workload:
         return [entry for client in self.clients for entry in client.acknowledgements[:]]
 
     def find_serving_node(self, since: float) -> str | None:
-        """Returns the node that has acknowledged every service client's latest write, if all were sent after `since`."""
+        """Returns the node that acknowledged all service clients' latest writes, if they were sent after `since`."""
         latest = [entry for client in self.service_clients for entry in client.acknowledgements[-1:]]
         nodes = [entry.node for entry in latest if entry.sent_at > since]
         return nodes[0] if len(nodes) == len(self.service_clients) and len(set(nodes)) == 1 else None

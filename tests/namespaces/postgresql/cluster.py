@@ -88,27 +88,32 @@ class Cluster:
         return lost
 
 
-def print_evidence(manager: Manager, name: str) -> None:
-    """Prints the faults, the status and the end of every log, and keeps the complete logs."""
-    directory = LOGS / name
+def save_evidence(manager: Manager, directory: Path) -> list[Path]:
+    """Writes the status and the logs of every node, and the faults, into files. Returns these files."""
+    texts = {}
+    for node in manager.site.nodes:
+        texts[f"{node.name}-status"] = manager.describe(node)
+        for log in manager.site.find_logs(node):
+            texts[f"{node.name}-{log.name}"] = log.read_text(errors="replace")
+    texts["faults"] = "".join(f"{line}\n" for line in HISTORY)
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
-    history = "".join(f"{line}\n" for line in HISTORY)
-    (directory / "faults").write_text(history)
-    for node in manager.site.nodes:
-        description = manager.describe(node)
-        (directory / f"{node.name}-status").write_text(description)
-        print(f"\n===== {node.name}: status and timeline\n{description}")
-        for log in manager.site.find_logs(node):
-            text = log.read_text(errors="replace")
-            (directory / f"{node.name}-{log.name}").write_text(text)
-            print(f"\n===== {node.name}: {log.name}", *text.splitlines()[-LOG_TAIL_LINES:], sep="\n")
-    print(f"\n===== the faults\n{history}\nThe complete logs are in {directory}.")
+    for name, text in texts.items():
+        (directory / name).write_text(text)
+    return [directory / name for name in texts]
+
+
+def print_evidence(files: Sequence[Path]) -> None:
+    for file in files:
+        lines = file.read_text().splitlines()
+        is_log = file.suffix in (".log", ".out")
+        print(f"\n===== {file}", *(lines[-LOG_TAIL_LINES:] if is_log else lines), sep="\n")
+    print()
 
 
 @contextmanager
 def run_cluster(manager: Manager, name: str, has_direct_clients: bool) -> Iterator[Cluster]:
-    """Starts a cluster and its clients, and removes both afterwards. `name` is the directory for the logs of a failure."""
+    """Starts a cluster and its clients, and removes both afterwards. `name` is the directory for its logs."""
     site, workload = manager.site, None
     try:
         manager.set_up()
@@ -119,8 +124,10 @@ def run_cluster(manager: Manager, name: str, has_direct_clients: bool) -> Iterat
         cluster = Cluster(manager, workload)
         cluster.wait_until_healthy()
         yield cluster
+        if os.environ.get("KEEP_LOGS"):
+            save_evidence(manager, LOGS / name)
     except (Failure, LabError, psycopg2.Error):
-        print_evidence(manager, name)
+        print_evidence(save_evidence(manager, LOGS / name))
         raise
     finally:
         if workload:

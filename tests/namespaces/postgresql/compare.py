@@ -95,8 +95,8 @@ def print_table(results: dict[str, Benchmark], runs: int) -> None:
 
 def compare(create_site: Callable[[], Site], runs: int) -> None:
     results = {}
-    for name, create_manager in MANAGERS.items():
-        with run_cluster(create_manager(create_site()), "compare", has_direct_clients=False) as cluster:
+    for column, (name, create_manager) in enumerate(MANAGERS.items(), 1):
+        with run_cluster(create_manager(create_site()), f"compare-{column}", has_direct_clients=False) as cluster:
             benchmark = results[name] = Benchmark(cluster)
             for index in range(runs):
                 report(f"{name}: run {index + 1}")

@@ -10,12 +10,10 @@ from random import Random
 import psycopg2
 from clients import query
 from cluster import Cluster
-from hosts import Failure, Host
+from hosts import Failure, Host, Process
 from machine import wait_until
 from manager import DEADLINE
 from output import report
-
-NO_RESTART = "/run/systemd/system/{unit}.service.d/no-restart.conf"
 
 
 class Round:
@@ -29,6 +27,8 @@ class Round:
         self.primary = primary
         self.replicas = [node for node in self.site.data_nodes if node is not primary]
         self.repairs: list[Callable[[], object]] = []
+        # The repairs that need a host which is not paused.
+        self.final_repairs: list[Callable[[], object]] = []
         self.commands: list[Future[subprocess.CompletedProcess[str]]] = []
         self.drained: list[Host] = []
         # The nodes for which this round justifies the state needs_rebuild.
@@ -61,7 +61,7 @@ class Round:
 
     def repair(self, must_commands_succeed: bool) -> None:
         self.random.shuffle(self.repairs)
-        for repair in self.repairs:
+        for repair in self.repairs + self.final_repairs:
             repair()
         for command in self.commands:
             result = command.result()
@@ -74,8 +74,13 @@ class Round:
             self.end_drain(node)
 
     def end_drain(self, node: Host) -> None:
-        if not wait_until(lambda: node.attempt("hearth node online --no-wait").returncode == 0, DEADLINE, 1):
-            node.execute("hearth node online --no-wait")
+        if not wait_until(lambda: node.attempt("hearth node online").returncode == 0, DEADLINE, 1):
+            node.execute("hearth node online")
+
+
+def kill(node: Host, is_victim: Callable[[Process], bool]) -> None:
+    if not node.kill(is_victim):
+        report("  there was no such process")
 
 
 def cut_power(round: Round, node: Host | None = None) -> None:
@@ -143,28 +148,29 @@ def kill_server(round: Round) -> None:
         pids = {process.pid for process in servers if process.parent not in pids}
     else:
         round.announce("all server processes of {} are killed", node)
-    node.kill(lambda process: process.pid in pids)
+    kill(node, lambda process: process.pid in pids)
 
 
 def kill_daemon(round: Round, node: Host | None = None) -> None:
     victim, unit = node or round.pick_node(), round.manager.unit
+    # systemd does not respond on a paused host.
+    systemctl = "timeout 3 systemctl"
     if round.random.random() < 0.5:
         round.announce("the daemon of {} is killed, and systemd restarts it", victim)
     else:
         round.announce("the daemon of {} is killed, and stays down", victim)
-        path = NO_RESTART.format(unit=unit)
-        victim.attempt(
-            f"mkdir -p $(dirname {path}); printf '[Service]\\nRestart=no\\n' >{path}; systemctl daemon-reload"
-        )
-        restart = f"rm -f {path}; systemctl daemon-reload; systemctl start --no-block {unit}"
-        round.repairs.append(lambda: victim.attempt(restart))
-    victim.attempt(f"systemctl kill --kill-who=main --signal=KILL {unit}")
+        directory = f"/run/systemd/system/{unit}.service.d"
+        victim.attempt(f"mkdir -p {directory}; printf '[Service]\\nRestart=no\\n' >{directory}/no-restart.conf")
+        victim.attempt(f"{systemctl} daemon-reload")
+        restart = f"rm -f {directory}/no-restart.conf; systemctl daemon-reload; systemctl start --no-block {unit}"
+        round.final_repairs.append(lambda: victim.attempt(restart))
+    victim.attempt(f"{systemctl} kill --kill-who=main --signal=KILL {unit}")
 
 
 def kill_driver(round: Round) -> None:
     node = round.pick_data_node()
     round.announce("the replica driver of {} is killed", node)
-    node.kill(lambda process: "--replica-driver" in process.command)
+    kill(node, lambda process: "--replica-driver" in process.command)
 
 
 def fill_disk(round: Round) -> None:
@@ -208,7 +214,8 @@ def interrupt_rewind(round: Round) -> None:
     if not wait_until(lambda: round.manager.is_rewinding(old), 40, 0.01):
         report("  no rewind was seen")
         return
-    time.sleep(round.random.uniform(0, 1))
+    # pg_rewind only reads at first, so early and late faults have different effects.
+    time.sleep(round.random.uniform(0, round.random.choice([1, 4])))
     if round.manager.is_rewinding(old):
         round.announce("{} is being rewound", old)
         round.may_need_rebuild.add(old)
@@ -223,7 +230,7 @@ def interrupt_rewind(round: Round) -> None:
             kill_daemon(round, old)
         case 3:
             round.announce("pg_rewind is killed")
-            old.kill(lambda process: process.name == "pg_rewind")
+            kill(old, lambda process: process.name == "pg_rewind")
         case _:
             round.announce("the link between {} and {} is cut", old, new)
             round.repairs.append(round.site.cut(old, [new]))

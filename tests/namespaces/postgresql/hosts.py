@@ -82,7 +82,7 @@ class Process:
 
 
 class Host(Machine):
-    """A host that runs while it has a power supply and its outlet is on. Faults cut the first, and fences the second."""
+    """A host that runs while it has power and its outlet is on. Faults cut the supply, fences the outlet."""
 
     def __init__(self, name: str, bridges: list[str], layers: Sequence[Path]) -> None:
         self.address = f"10.77.0.{NUMBERS[name]}"
@@ -216,10 +216,13 @@ class Host(Machine):
                         processes.append(Process(int(pid), int(rest.split()[1]), name, command))
         return processes
 
-    def kill(self, is_victim: Callable[[Process], bool]) -> None:
-        for process in filter(is_victim, self.list_processes()):
+    def kill(self, is_victim: Callable[[Process], bool]) -> int:
+        """Kills processes of this host, and returns their number."""
+        victims = [process for process in self.list_processes() if is_victim(process)]
+        for process in victims:
             with suppress(ProcessLookupError):
                 os.kill(process.pid, signal.SIGKILL)
+        return len(victims)
 
 
 class Site:
@@ -264,7 +267,7 @@ class Site:
     def find_logs(self, node: Host) -> list[Path]:
         """Returns the logs of a node's units and of its server."""
         data = self.installation.data.lstrip("/")
-        patterns = ("var/log/postgresql/*", f"{data}/log/*", f"{data}/*.log", f"{data}/../*.log")
+        patterns = ("var/log/postgresql/*", f"{data}/log/*", f"{data}.hearth/*.log")
         logs = sorted((node.directory / "upper/var/log").glob("*.out"))
         logs += [path for pattern in patterns for path in sorted(node.disk.root.glob(pattern))]
         return [path for path in logs if path.is_file() and path.stat().st_size]

@@ -79,7 +79,7 @@ class Judge:
                 # The second fault should often hit the reaction to the first one.
                 time.sleep(random.choice([random.uniform(0, 0.5), random.uniform(1.5, 4), random.uniform(0, 8)]))
             FAULTS[name](round)
-        if round.repairs or round.drained:
+        if round.repairs or round.final_repairs or round.drained:
             time.sleep(self.draw_duration(random))
             report("  repair")
         round.repair(must_commands_succeed=len(names) == 1)
@@ -128,7 +128,7 @@ class Judge:
 
     def act_as_operator(self, round: Round, node: Host, node_report: NodeReport) -> bool:
         """Takes one of the two permitted actions if the status requires it, and returns true if it has."""
-        if node_report.failed_start and node.attempt("hearth clear --no-wait").returncode == 0:
+        if node_report.failed_start and node.attempt("hearth clear").returncode == 0:
             report(f"  operator: hearth clear, after a failed start on {node.name}: {node_report.failed_start}")
             self.actions["clear"] += 1
             return True

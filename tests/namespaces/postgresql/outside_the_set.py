@@ -1,4 +1,4 @@
-"""Forces the promotion of a replica that has left the in-sync set, and requires that the judge reports the lost rows."""
+"""Forces the promotion of a replica outside the in-sync set, and requires that the judge reports the lost rows."""
 
 import re
 import time

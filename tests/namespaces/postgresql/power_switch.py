@@ -9,7 +9,7 @@ from machine import REPOSITORY
 from output import report
 
 AGENT = "/usr/sbin/fence_switch"
-# Seconds from a reboot command until the node's systemd starts.
+# Seconds from switching a node on until its systemd starts. A node that returned at once would cancel its own fence.
 FIRMWARE_DELAY = 3
 
 
@@ -18,6 +18,8 @@ class PowerSwitch(threading.Thread):
         super().__init__(daemon=True)
         self.site = site
         self.fences = 0
+        # The boot of each node that was switched on after its latest fence.
+        self.boots: dict[str, threading.Timer] = {}
         for node in site.nodes:
             node.disk.write(AGENT, (REPOSITORY / "tests/namespaces/judge/guest/fence_switch").read_text(), 0o755)
         self.listener = site.client.call_in_network(lambda: socket.create_server((CLIENT_ADDRESS, 23)))
@@ -42,13 +44,13 @@ class PowerSwitch(threading.Thread):
         """Carries out an action, and returns `on` or `off`."""
         node = self.site[name]
         if action in ("off", "reboot"):
+            if boot := self.boots.pop(name, None):
+                boot.cancel()
             node.set_outlet(False)
             self.fences += 1
-            report(f"  {name} is fenced ({action})")
-        if action == "reboot":
-            timer = threading.Timer(FIRMWARE_DELAY, node.set_outlet, [True])
-            timer.daemon = True
-            timer.start()
-        elif action == "on":
-            node.set_outlet(True)
-        return "on" if node.process else "off"
+            report(f"  {name} is fenced")
+        if action in ("on", "reboot") and name not in self.boots:
+            boot = self.boots[name] = threading.Timer(FIRMWARE_DELAY, node.set_outlet, [True])
+            boot.daemon = True
+            boot.start()
+        return "on" if node.has_supply and (node.is_outlet_on or name in self.boots) else "off"
