@@ -22,6 +22,7 @@ impl Simulator {
         let now = self.site.now;
         self.site.hosts[node].halted |= matches!(output, Output::Halt { .. });
         self.execute_duty(node, &output);
+        self.command_database_driver(node, &output);
         let host = &mut self.site.hosts[node];
 
         match output {
@@ -109,7 +110,7 @@ impl Simulator {
             }
             Output::InstallVersion { version, base } => self.begin_installation(node, version, base),
             Output::ConfigureGate { resources } => self.find_other_interfaces(node, &resources),
-            // `execute_duty` and `offer` have handled these.
+            // `execute_duty`, `command_database_driver` and `offer` have handled these.
             Output::Replicate { .. }
             | Output::RunChecks { .. }
             | Output::Notify(_)
@@ -250,7 +251,7 @@ impl Simulator {
             OpAction::Start if is_late => duration = us(100),
             OpAction::Start => {
                 *host.start_counts.entry(spec.id.clone()).or_default() += 1;
-                if spec.address().is_none() && !is_service(&spec) {
+                if spec.address().is_none() && !is_service(&spec) && !spec.is_replicated() {
                     // Whatever the outcome of the start, parts of the resource may be running from now on.
                     let active = ActiveResource { spec: spec.clone(), expires: None };
                     host.kernel.running.entry(spec.id.clone()).or_insert(active);
@@ -308,7 +309,8 @@ impl Simulator {
         }
         let has_time = |op: &RunningOp| now.since(op.began_at) < op.spec.timeouts.monitor;
         let is_blocked = self.site.hosts[node].ops.get(&key).is_some_and(|op| self.awaits_earlier_action(node, op));
-        if is_blocked && self.site.hosts[node].ops.get(&key).is_some_and(has_time) {
+        let is_waiting = |op: &RunningOp| (is_blocked && has_time(op)) || self.is_database_op_waiting(node, op);
+        if self.site.hosts[node].ops.get(&key).is_some_and(is_waiting) {
             return self.schedule(ms(20), SimEvent::OpDone { node, key });
         }
         let Some(op) = self.site.hosts[node].ops.remove(&key) else { return };
@@ -323,6 +325,7 @@ impl Simulator {
                 self.site.failed_agents.insert(op.spec.id.clone());
                 OpOutcome::Failed { code: None, message: "an action of the previous daemon is still running".into() }
             }
+            _ if op.spec.is_replicated() => self.finish_database_op(node, &op),
             _ if is_service(&op.spec) => self.end_service_op(node, &op),
             (Some(Mutant::StopLies), OpAction::Stop) if is_script => OpOutcome::Ok,
             // The resource has arrived by migration, and this node has never started it.

@@ -32,6 +32,12 @@ impl Simulator {
                 self.site.hosts[node].adopts = mutant != Some(Mutant::IgnoresAdoption);
                 self.site.hosts[node].had_other_manager = true;
             }
+            FeatureAct::StallReplication(is_stalled) => self.site.servers[node].is_stalled = *is_stalled,
+            FeatureAct::Promote(target) => {
+                let (resource, target) = (crate::database::DATABASE.into(), self.site.name(*target).to_owned());
+                self.request(node, Request::Promote { resource, node: target });
+            }
+            FeatureAct::Rebuild => self.site.rebuild_replica(node),
             FeatureAct::LeaveRunning(group) => self.leave_running(node, group),
         }
     }

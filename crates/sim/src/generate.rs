@@ -269,7 +269,7 @@ fn draw_acts(rng: &mut Rng, layout: &Layout, flaps: &mut [u32]) -> Vec<Act> {
     }
 }
 
-fn draw_cut(rng: &mut Rng, layout: &Layout, node: usize, link: usize) -> Vec<Act> {
+pub(crate) fn draw_cut(rng: &mut Rng, layout: &Layout, node: usize, link: usize) -> Vec<Act> {
     let nodes = layout.names.len();
     if nodes == 1 {
         return vec![Act::Heal];

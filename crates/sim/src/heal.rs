@@ -1,6 +1,7 @@
 //! Repairs every fault, and requires the cluster to recover. The simulated operator does only what the manual asks for:
 //! `hearth clear` for an agent that has really failed, `hearth reload` or `apply` for files that were changed, `node
-//! online` after a standby, `confirm-off` for a node that stays off, and a restart without `--adopt` for a former member.
+//! online` after a standby, `confirm-off` for a node that stays off, `rebuild` after a forced promotion, and a restart
+//! without `--adopt` for a former member.
 
 use crate::act::{Act, FeatureAct, SwitchMode};
 use crate::check;
@@ -65,6 +66,7 @@ pub(crate) fn repair_and_await_recovery(
 
         if step % 10 == 5 {
             stop_unrecorded_resources(world);
+            rebuild_abandoned_copies(world);
         }
         if step % 10 == 7 && step > UNATTENDED_STEPS {
             confirm_lost_nodes_off(world, lost, step / 10);
@@ -83,6 +85,16 @@ pub(crate) fn repair_and_await_recovery(
         }
     }
     Err(recovery_blocker(&world.site).unwrap_or_else(|| "the cluster was healthy only briefly".to_owned()))
+}
+
+/// Runs `hearth rebuild` on each node that asks for it, but only if a promotion was forced.
+fn rebuild_abandoned_copies(world: &mut Simulator) {
+    for node in 0..world.site.servers.len() {
+        let needs_rebuild = world.site.servers[node].driver.rebuild_source(&world.site.layout).is_some();
+        if needs_rebuild && world.site.was_promotion_forced() {
+            world.act(&Act::Feature(node, FeatureAct::Rebuild));
+        }
+    }
 }
 
 /// Restarts a daemon without `--adopt` if its node was a member without a vote and has lost its state. Such a node cannot
@@ -217,6 +229,7 @@ fn stop_unrecorded_resources(world: &mut Simulator) {
 fn repair_all_faults(world: &mut Simulator, lost: &[usize]) {
     world.add_to_timeline("everything heals");
     world.act(&Act::Heal);
+    world.site.servers.iter_mut().for_each(|server| server.is_stalled = false);
     let variant = world.site.hosts.iter().map(|host| host.variant).max().unwrap_or(0);
     for node in world.site.nodes() {
         let host = &mut world.site.hosts[node];

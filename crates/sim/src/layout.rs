@@ -1,6 +1,6 @@
 //! The hardware of a simulated cluster, and the configuration of its nodes.
 
-pub use crate::specs::{address, check, filesystem, group, script};
+pub use crate::specs::{address, check, database, filesystem, group, script};
 
 use hearth_config::{
     AlertScript, Alerts, ClusterConfig, CompiledModel, Config, FenceDevice, FenceKind, Fencing, HeartbeatPath, Keys,

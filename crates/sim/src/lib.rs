@@ -23,6 +23,7 @@ pub mod check;
 pub mod clock;
 mod config_files;
 pub mod crm;
+pub mod database;
 pub mod disk;
 mod disk_lock;
 pub mod disk_state;

@@ -194,4 +194,8 @@ pub enum Mutant {
     IgnoresProbePace,
     /// A daemon starts without the outage history, so a time in which all nodes were off counts as served.
     ForgetsOutages,
+    /// A primary stops waiting for a stalled replica before its removal has been decided.
+    StopsWaitingEarly,
+    /// A driver confirms a list of replicas before the server has loaded it and the replicas have caught up.
+    ConfirmsEarly,
 }

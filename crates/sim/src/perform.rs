@@ -169,6 +169,9 @@ impl Simulator {
                 let kernel = &mut self.site.hosts[*node].kernel;
                 let is_address = kernel.running.get(&id).is_some_and(|active| active.spec.address().is_some());
                 kernel.remove(now, &id);
+                if crate::database::is_database(&id) {
+                    self.site.stop_standby(*node);
+                }
                 if is_address {
                     self.feed_input(*node, Input::AddressChanged { resource: id, change: AddressChange::Removed });
                 }
@@ -270,6 +273,7 @@ impl Simulator {
             }
             SimEvent::ResultsDue { node } => self.deliver_results(node),
             SimEvent::Duties { node, incarnation } => self.on_duties_timer(node, incarnation),
+            SimEvent::DatabaseTick => self.tick_database(),
             SimEvent::AddressArrives { ip, node } => _ = self.site.provider_assignments.insert(ip, node),
             SimEvent::InterfacesFound { node, incarnation, addresses } => {
                 if self.site.hosts[node].incarnation == incarnation {

@@ -49,6 +49,7 @@ impl Simulator {
         self.kill_daemon(node);
         self.append_journal(JournalFact::PowerLost(node));
 
+        self.site.stop_standby(node);
         let now = self.site.now;
         let keeps_token = self.site.mutant == Some(Mutant::FencesWithoutToken);
         if node < 2 {

@@ -33,6 +33,8 @@ pub enum SimEvent {
     ResultsDue { node: usize },
     /// A driver runs the checks, hooks and calls to providers that are due.
     Duties { node: usize, incarnation: u64 },
+    /// The servers of the replicated resource and their drivers work.
+    DatabaseTick,
     /// A provider carries out a node's request for an address.
     AddressArrives { ip: std::net::IpAddr, node: usize },
     /// A driver has looked up the interfaces of the virtual IPs in the cluster state.

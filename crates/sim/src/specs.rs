@@ -52,6 +52,16 @@ pub fn check(name: &str) -> ResourceSpec {
     ResourceSpec { agent: "check".into(), exclusive_objects: Default::default(), ..script(name) }
 }
 
+/// Returns the replicated resource.
+pub fn database() -> ResourceSpec {
+    ResourceSpec {
+        class: AgentClass::Native,
+        agent: hearth_types::replication::REPLICATED_AGENT.into(),
+        args: vec!["postgresql".into(), "/db".into()],
+        ..check(crate::database::DATABASE)
+    }
+}
+
 /// Returns a file system resource that is mounted at `directory`.
 pub fn filesystem(directory: &str) -> ResourceSpec {
     let device = format!("/dev/{}", directory.trim_start_matches('/'));

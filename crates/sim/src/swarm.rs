@@ -5,6 +5,7 @@ pub use crate::faults::direct_cable::draw as draw_direct_cable;
 pub use crate::faults::environment::draw_environment;
 pub use crate::faults::odd_scripts::draw_odd_scripts;
 pub use crate::faults::outages::draw_outages;
+pub use crate::faults::replication::{database_layout, draw_replication};
 pub use crate::faults::sick_services::draw_sick_services;
 pub use crate::faults::sparse::draw as draw_sparse;
 pub use crate::generate::{draw_run, draw_without_features};

@@ -1,4 +1,4 @@
-//! The faults and commands that concern node checks, hooks, providers, moves, standby, adoption and `hearth apply`.
+//! The faults and commands that concern node checks, hooks, providers, moves, standby, adoption, replication and `hearth apply`.
 
 use super::{ScenarioError, keyword_of, parse_keyword};
 use crate::layout::Layout;
@@ -45,6 +45,12 @@ pub enum FeatureAct {
     Adopt,
     /// Another cluster manager has left this group running on the node.
     LeaveRunning(String),
+    /// Stalls (true) or resumes (false) all replication to and from the node.
+    StallReplication(bool),
+    /// Runs `hearth promote` for the given node.
+    Promote(usize),
+    /// Runs `hearth rebuild`, if the node's data cannot follow the primary.
+    Rebuild,
 }
 
 impl FeatureAct {
@@ -73,6 +79,9 @@ impl FeatureAct {
             }
             ("adopt", []) => FeatureAct::Adopt,
             ("found", [group]) => FeatureAct::LeaveRunning((*group).to_owned()),
+            ("replication", [state @ ("stalls" | "works")]) => FeatureAct::StallReplication(*state == "stalls"),
+            ("promote", [target]) => FeatureAct::Promote(node(target)?),
+            ("rebuild", []) => FeatureAct::Rebuild,
             _ => return Ok(None),
         }))
     }
@@ -89,6 +98,10 @@ impl FeatureAct {
             FeatureAct::NodeStandby(target, false) => format!("node-online {name} {}", layout.names[*target]),
             FeatureAct::StopAll => format!("stop-all {name}"),
             FeatureAct::Apply(variant) => format!("apply {name} {variant}"),
+            FeatureAct::StallReplication(true) => format!("replication {name} stalls"),
+            FeatureAct::StallReplication(false) => format!("replication {name} works"),
+            FeatureAct::Promote(target) => format!("promote {name} {}", layout.names[*target]),
+            FeatureAct::Rebuild => format!("rebuild {name}"),
             FeatureAct::Adopt => format!("adopt {name}"),
             FeatureAct::LeaveRunning(group) => format!("found {name} {group}"),
         }

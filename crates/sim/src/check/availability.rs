@@ -10,7 +10,7 @@ use crate::act::{Act, SwitchMode};
 use crate::disk_state::PathMode;
 use crate::layout::{PowerSupplies, ms};
 use crate::site::Site;
-use hearth_types::{GroupId, GroupSpec, ResourceKind, ResourceSpec, Timestamp};
+use hearth_types::{GroupId, GroupSpec, REPLICATION_WIRE_VERSION, ResourceKind, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -99,7 +99,9 @@ impl AvailabilityChecker {
 
         for group in groups {
             let can_host = |node: usize| site.hosts[node].carrier[0] && site.passes_needs(node, &group.id);
-            let candidate = up.iter().filter(may_run).find(|node| can_host(**node) && !is_in_standby(**node));
+            let has_data = |node: usize| group.replicated().all(|spec| must_be_promotable(site, node, spec));
+            let candidate =
+                up.iter().filter(may_run).find(|node| can_host(**node) && !is_in_standby(**node) && has_data(**node));
             let missing = group.resources.iter().find(|spec| !is_served(spec));
             let Some((missing, candidate)) =
                 missing.zip(candidate).filter(|_| self.must_group_run(site, group, &up, &down))
@@ -192,6 +194,20 @@ impl AvailabilityChecker {
         let has_joined = self.joined_in_boot.get(&survivor) == Some(&site.hosts[survivor].boots);
         let lacks_right = site.is_pair() && site.layout.is_fenced() && (!has_joined || self.is_fencing_suspended);
         lacks_right || self.lock_holder.is_some_and(|holder| down.contains(&holder))
+    }
+}
+
+/// Returns true if `node` is a member of a replicated resource's in-sync set, or if nothing keeps the cluster from finding
+/// a member (R-SYNC-3, R-SYNC-4).
+fn must_be_promotable(site: &Site, node: usize, spec: &ResourceSpec) -> bool {
+    let state = site.hosts[node].controller.as_ref().and_then(|controller| controller.cluster_state());
+    match state.and_then(|state| state.in_sync.get(&spec.id)) {
+        Some(set) if !set.is_recovering => set.members.contains(&site.layout.names[node]),
+        Some(_) => {
+            let can_report = |other: usize| site.hosts[other].powered && site.servers[other].stamp.is_some();
+            site.nodes().all(|other| site.layout.witness == Some(other) || can_report(other))
+        }
+        None => site.hosts.iter().all(|host| host.powered && host.package_version >= REPLICATION_WIRE_VERSION),
     }
 }
 

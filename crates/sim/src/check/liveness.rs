@@ -55,6 +55,7 @@ pub fn health_problem(site: &Site) -> Option<String> {
 
     resource_problem(site, &survivors, all_present)
         .or_else(|| status_problem(site, &survivors, all_present))
+        .or_else(|| super::lost_write::replication_problem(site))
         .or_else(|| unanswered_command(site))
         .or_else(|| wire_version_problem(site, &survivors, all_present))
 }
@@ -144,7 +145,7 @@ fn status_problem(site: &Site, survivors: &[usize], all_present: bool) -> Option
     })
 }
 
-/// Checks that the newest wire version is in use, since every node supports it. This is not required while a node is
+/// Checks that the newest wire version that the cluster needs is in use. This is not required while a node is
 /// missing (R-WIRE-6).
 fn wire_version_problem(site: &Site, survivors: &[usize], all_present: bool) -> Option<String> {
     survivors.iter().filter(|_| all_present).find_map(|node| {
@@ -152,7 +153,7 @@ fn wire_version_problem(site: &Site, survivors: &[usize], all_present: bool) -> 
             Some(daemon) => daemon.cluster_state().map(|state| state.wire_version),
             None => site.status(*node)?.protocol_version,
         };
-        (version != Some(site.newest_version()))
+        (version != Some(site.expected_version()))
             .then(|| format!("{} has wire version {version:?} in use", site.name(*node)))
     })
 }

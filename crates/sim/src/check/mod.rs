@@ -16,6 +16,7 @@ mod fence_loop;
 mod gap;
 mod isolated;
 mod liveness;
+mod lost_write;
 mod moves;
 mod needless_reset;
 mod obligations;
@@ -144,6 +145,20 @@ pub enum Observation<'a> {
         /// The virtual IP.
         resource: &'a ResourceId,
     },
+    /// A database server has become a primary.
+    Promoted {
+        /// The server's node.
+        node: usize,
+        /// The stamp with which the server was started.
+        stamp: hearth_types::replication::DataStamp,
+    },
+    /// A primary has acknowledged a write to its client.
+    Acknowledged {
+        /// The primary's node.
+        node: usize,
+        /// The index of the write in the primary's log.
+        index: usize,
+    },
     /// A write has become durable.
     Written {
         /// The node whose disk was written.
@@ -241,6 +256,7 @@ impl Checkers {
             Box::<premature::PrematureActionChecker>::default(),
             Box::<adoption::AdoptionChecker>::default(),
             Box::<outage_record::OutageRecordChecker>::default(),
+            Box::<lost_write::LostWriteChecker>::default(),
         ];
         Checkers::new(checkers)
     }

@@ -8,6 +8,7 @@ pub(crate) mod node_list;
 pub(crate) mod odd_scripts;
 pub(crate) mod outages;
 pub(crate) mod rare;
+pub(crate) mod replication;
 pub(crate) mod restores;
 pub(crate) mod sick_services;
 pub(crate) mod sparse;

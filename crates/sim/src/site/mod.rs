@@ -6,6 +6,7 @@ mod features;
 
 use crate::Mutant;
 use crate::clock::Clock;
+use crate::database::Server;
 use crate::disk_state::SharedDisk;
 use crate::host::Host;
 use crate::layout::{Layout, LinkKind};
@@ -15,7 +16,7 @@ use crate::third_machines::RouterMode;
 use excuses::Excuses;
 use hearth_api::{Request, Status};
 use hearth_config::Config;
-use hearth_types::{EpochName, ResourceId, ResourceKind, ResourceSpec, Timestamp};
+use hearth_types::{EpochName, REPLICATION_WIRE_VERSION, ResourceId, ResourceKind, ResourceSpec, Timestamp};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,6 +46,8 @@ pub struct Site {
     pub longest_deadtime: std::time::Duration,
     /// The hosts, by node index.
     pub hosts: Vec<Host>,
+    /// The database server of each host; empty unless the layout has a replicated resource.
+    pub servers: Vec<Server>,
     /// The links between the hosts.
     pub network: Network,
     /// The behaviour of the default router, if the layout has one.
@@ -140,7 +143,11 @@ impl Site {
         };
 
         let hosts: Vec<Host> = (0..layout.names.len()).map(host).collect();
+        let has_database = layout.variants.iter().flatten().any(|group| group.replicated().next().is_some());
+        let first_data_node = usize::from(layout.witness == Some(0));
+        let server = |node: usize| Server::new(node == first_data_node, Rng::new(seed, &format!("database {node}")));
         Site {
+            servers: (0..hosts.len()).filter(|_| has_database).map(server).collect(),
             now: Timestamp(1_000_000),
             network: Network::new(layout.links.clone(), hosts.len(), seed),
             router: RouterMode::Works,
@@ -222,6 +229,11 @@ impl Site {
         self.commands.values().any(|it| it.node == node && matches!(it.request, Request::ConfirmOff { .. }))
     }
 
+    /// Returns true if an operator has ever run `hearth promote`.
+    pub(crate) fn was_promotion_forced(&self) -> bool {
+        self.commands.values().any(|command| matches!(command.request, Request::Promote { .. }))
+    }
+
     /// Returns the name of a node.
     pub fn name(&self, node: usize) -> &str {
         self.layout.names[node].as_str()
@@ -295,6 +307,15 @@ impl Site {
     /// of a future release, which differs only in this number.
     pub fn newest_version(&self) -> u8 {
         self.hosts.iter().map(|host| host.package_version).fold(self.wire_version, u8::max)
+    }
+
+    /// Returns the wire version that a complete cluster should use. Only a replicated resource needs the version that adds
+    /// the in-sync sets.
+    pub fn expected_version(&self) -> u8 {
+        match self.newest_version() {
+            REPLICATION_WIRE_VERSION if self.servers.is_empty() => self.wire_version.max(REPLICATION_WIRE_VERSION - 1),
+            newest => newest,
+        }
     }
 
     /// Returns true if a node's daemon is too old for the wire version in use. Such a node is not a member.

@@ -85,8 +85,12 @@ impl Simulator {
     /// Returns a world in which all hosts are off. `seed` determines all random behaviour.
     pub fn new(layout: Layout, seed: u64, mutant: Option<Mutant>) -> Simulator {
         let last_heartbeats = vec![None; layout.names.len()];
+        let (site, mut queue) = (Site::new(layout, seed, mutant), EventQueue::default());
+        if !site.servers.is_empty() {
+            queue.push(site.now, SimEvent::DatabaseTick);
+        }
         Simulator {
-            site: Site::new(layout, seed, mutant),
+            site,
             duplicated_nodes: 0,
             duplicate_sequence: 0,
             last_heartbeats,
@@ -94,7 +98,7 @@ impl Simulator {
             compare_with_twins: false,
             trace_lines: None,
             outputs: None,
-            queue: EventQueue::default(),
+            queue,
             checkers: Checkers::all(),
             violations: Vec::new(),
             trace: None,
@@ -216,6 +220,9 @@ impl Simulator {
         self.power_on(node);
         self.append_journal(crate::crm::JournalFact::DaemonStarted(node));
 
+        if let Some(server) = self.site.servers.get_mut(node) {
+            server.driver = Default::default();
+        }
         let host = &mut self.site.hosts[node];
         host.incarnation += 1;
         host.adopt_node_list(now);

@@ -48,6 +48,7 @@ mod quorum;
 mod rare_settings;
 pub mod readiness;
 mod recovery;
+mod replication;
 mod restores;
 mod reverts;
 mod rule_mutants;

@@ -2,7 +2,7 @@
 
 use crate::seed_search::{find_failing_seeds, search_seeds_in_parallel};
 use hearth_sim::layout::{Layout, address, group, ms};
-use hearth_sim::swarm::{draw_sparse, draw_without_features};
+use hearth_sim::swarm::{draw_replication, draw_sparse, draw_without_features};
 use hearth_sim::{Act, Mutant, Simulator};
 
 /// The mutants that need three or more nodes, because they make a voter forget its state or break the timed proof that
@@ -126,5 +126,17 @@ fn the_recovery_checkers_detect_their_mutants() {
             !search_seeds_in_parallel(0..MAX_SEEDS, detects, 1).is_empty(),
             "{mutant:?} is not detected by `{checker}` in {MAX_SEEDS} seeds"
         );
+    }
+}
+
+/// R-SYNC-2: each order that the driver must keep is needed.
+#[test]
+fn the_checker_of_acknowledged_writes_detects_its_mutants() {
+    for mutant in [Mutant::StopsWaitingEarly, Mutant::ConfirmsEarly] {
+        let detects = |seed| {
+            let verdict = hearth_sim::swarm::play_catching_panics(&draw_replication(seed, None), Some(mutant));
+            verdict.violations.iter().any(|violation| violation.checker == "lost write").then_some(())
+        };
+        assert!(!search_seeds_in_parallel(0..MAX_SEEDS, detects, 1).is_empty(), "{mutant:?} is not detected");
     }
 }

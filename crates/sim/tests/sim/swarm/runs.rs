@@ -6,7 +6,7 @@ use hearth_controller::Output;
 use hearth_recording::Replay;
 use hearth_sim::run::Run;
 use hearth_sim::swarm::{
-    draw_direct_cable, draw_environment, draw_odd_scripts, draw_run, draw_sparse, record_run, run,
+    draw_direct_cable, draw_environment, draw_odd_scripts, draw_replication, draw_run, draw_sparse, record_run, run,
 };
 use hearth_sim::{report, shrink};
 use std::ops::Range;
@@ -20,6 +20,8 @@ const SPARSE_SEED_COUNT: u64 = 200;
 const DIRECT_CABLE_SEED_COUNT: u64 = 100;
 /// The number of seeds for runs with odd scripts.
 const ODD_SCRIPT_SEED_COUNT: u64 = 100;
+/// The number of seeds for clusters with a replicated database.
+const REPLICATION_SEED_COUNT: u64 = 100;
 
 /// Returns the cluster size to which `HEARTH_NODES` restricts the runs, if it is set.
 pub fn requested_node_count() -> Option<usize> {
@@ -56,11 +58,20 @@ fn whatever_fails_odd_scripts_keep_the_same_guarantees() {
     assert_seeds_pass(seeds(0..ODD_SCRIPT_SEED_COUNT), draw_odd_scripts);
 }
 
+/// R-SYNC-1, R-SYNC-2, R-SYNC-3, R-SYNC-4, R-SYNC-5.
+#[test]
+fn whatever_fails_a_replicated_database_loses_no_acknowledged_write() {
+    assert_runs_pass(seeds(0..REPLICATION_SEED_COUNT), |seed| draw_replication(seed, requested_node_count()));
+}
+
 fn assert_seeds_pass(seeds: Range<u64>, draw: fn(u64, Option<usize>) -> Run) {
+    assert_runs_pass(seeds, |seed| draw_environment(draw(seed, requested_node_count())));
+}
+
+fn assert_runs_pass(seeds: Range<u64>, draw: impl Fn(u64) -> Run + Sync) {
     let survey = std::env::var("HEARTH_SURVEY").is_ok();
     println!("seeds {seeds:?}");
-    let draw = |seed| draw_environment(draw(seed, requested_node_count()));
-    let failed = find_failing_seeds(seeds, draw, None, if survey { usize::MAX } else { 1 });
+    let failed = find_failing_seeds(seeds, &draw, None, if survey { usize::MAX } else { 1 });
 
     if survey {
         for (seed, verdict) in &failed {
@@ -127,8 +138,8 @@ fn the_same_seed_gives_the_same_trace() {
 
 #[test]
 fn drawn_actions_round_trip_through_text() {
-    for seed in 0..200 {
-        let drawn = draw_environment(draw_run(seed, None));
+    for drawn in (0..200).flat_map(|seed| [draw_environment(draw_run(seed, None)), draw_replication(seed, None)]) {
+        let seed = drawn.seed;
         for step in &drawn.steps {
             let text = step.act.text(&drawn.layout);
             assert_eq!(hearth_sim::act::parse(&drawn.layout, &text), Ok(step.act.clone()), "seed {seed}: {text}");

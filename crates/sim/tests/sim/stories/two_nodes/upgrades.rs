@@ -13,12 +13,17 @@ const NEW: u8 = OLD + 1;
 /// Returns a running pair in which a owns the address. Each daemon supports versions up to its entry in `versions`.
 fn pair_with_versions(versions: [u8; 2]) -> TestCluster {
     let mut cluster = TestCluster::new(2, vec![group(&["a"], vec![address(IP)])]);
-    for (node, version) in [A, B].into_iter().zip(versions) {
+    // Without a replicated resource, only a DC with a later release switches to the version of this one.
+    for (node, version) in [(A, NEW), (B, versions[B])] {
         cluster.install_version(node, version);
         cluster.start(node);
     }
     cluster.wait_for(ms(1500), "a serves the address", |cluster| cluster.owner() == Some(A));
     cluster.run(ms(1000));
+    if versions[A] == OLD {
+        replace_daemon(&mut cluster, A, OLD);
+        cluster.run(ms(3000));
+    }
     cluster.restart_measurement();
     cluster
 }
@@ -56,7 +61,7 @@ fn confirm_off_is_stored_as_fenced_also_by_a_lone_founder() {
     cluster.wait_for(ms(2000), "a serves the address", |cluster| cluster.owner() == Some(A));
 
     let state = cluster.site.hosts[A].controller.as_ref().and_then(|controller| controller.cluster_state()).unwrap();
-    assert_eq!((state.permit, state.wire_version), (Some(PermitKind::Fenced), OLD));
+    assert_eq!((state.permit, state.wire_version), (Some(PermitKind::Fenced), hearth_types::BASELINE_WIRE_VERSION));
 }
 
 fn status_contains(cluster: &TestCluster, node: usize, text: &str) -> bool {
@@ -134,7 +139,7 @@ fn a_standby_with_an_older_release_is_refused_with_an_explanation() {
         status_contains(
             &cluster,
             A,
-            "the cluster uses protocol version 9, but that node supports up to 8; upgrade hearthd on b"
+            "the cluster uses protocol version 10, but that node supports up to 9; upgrade hearthd on b"
         ),
         "{}",
         cluster.report()
@@ -143,7 +148,7 @@ fn a_standby_with_an_older_release_is_refused_with_an_explanation() {
     assert!(status_contains(
         &cluster,
         B,
-        "the cluster uses protocol version 9, but hearthd here supports up to 8; upgrade hearthd on this node"
+        "the cluster uses protocol version 10, but hearthd here supports up to 9; upgrade hearthd on this node"
     ));
     assert_eq!((versions_in_use(&cluster), cluster.owner()), ([Some(NEW), None], Some(A)), "{}", cluster.report());
     assert_eq!((cluster.overlap(), cluster.longest_gap()), (ms(0), ms(0)), "{}", cluster.report());
