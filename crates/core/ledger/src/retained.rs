@@ -310,7 +310,7 @@ mod tests {
 
         let entry = Entry::Configure { model: ResourceModel::default(), digest: 77, nodes };
         let admit = Entry::Admit { node: local.clone(), identity, incarnation };
-        log.force_epoch(PermitKind::Unfenced, vec![entry.clone(), admit]);
+        log.force_epoch(PermitKind::Unfenced, incarnation, vec![entry.clone(), admit]);
         let versions = &log.cluster_state().unwrap().versions;
         assert!(
             versions.history[0].is_superseded()

@@ -9,6 +9,7 @@ mod changes;
 mod data;
 mod details;
 mod graph;
+mod in_sync;
 mod leases;
 mod maintenance;
 mod members;

@@ -57,13 +57,15 @@ fn entry_name(entry: &Entry) -> &'static str {
         Entry::Verify { .. } => "verify",
         Entry::Verified { .. } => "verified",
         Entry::FailureExpired { .. } => "aged",
+        Entry::InSync { .. } => "in sync",
+        Entry::Promote { .. } => "promote",
         Entry::RaiseWireVersion { .. } => "raise the wire version",
         Entry::Epoch { .. } => "epoch",
         Entry::Batch(_) => "batch",
     }
 }
 
-const ENTRY_KIND_COUNT: usize = 38;
+const ENTRY_KIND_COUNT: usize = 40;
 
 fn attribute(owner: AttributeOwner) -> Vec<AttributeChange> {
     vec![AttributeChange { owner, name: "x".into(), value: Some("1".into()) }]
@@ -71,7 +73,13 @@ fn attribute(owner: AttributeOwner) -> Vec<AttributeChange> {
 
 /// Returns every entry that concerns node b, in valid and invalid variants.
 fn entries_for_node_b(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
-    [membership_entries(cluster), other_entries(cluster)].concat()
+    [membership_entries(cluster), other_entries(cluster), replication_entries(cluster)].concat()
+}
+
+/// Returns the entries for an in-sync set that does not exist.
+fn replication_entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
+    let report = crate::in_sync::stamp_entry(cluster, B, 1, true);
+    vec![("without a set", report), ("without a set", crate::in_sync::promote_entry(cluster, B))]
 }
 
 /// Returns the entries that configure, admit or remove node b.

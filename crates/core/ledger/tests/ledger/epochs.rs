@@ -4,7 +4,7 @@
 
 use hearth_cib::Entry;
 use hearth_ledger::{DivergenceOffer, EpochRelation, LogMessage, LogOutput, LogParams, ReplicatedLog};
-use hearth_types::{EpochName, NodeIdentity, NodeName, PermitKind, Timestamp};
+use hearth_types::{EpochName, Incarnation, NodeIdentity, NodeName, PermitKind, Timestamp};
 use omnipaxos::ballot_leader_election::Ballot;
 use omnipaxos::messages::Message;
 use omnipaxos::messages::sequence_paxos::{Decide, PaxosMessage, PaxosMsg};
@@ -302,7 +302,7 @@ fn a_forced_epoch_includes_the_survivors_accepted_entries() {
     assert_ne!(cluster.logs[survivor].cluster_state().map(|state| state.digest), Some(5));
 
     let before = cluster.logs[survivor].epoch().cloned().expect("an epoch");
-    cluster.logs[survivor].force_epoch(PermitKind::Unfenced, Vec::new());
+    cluster.logs[survivor].force_epoch(PermitKind::Unfenced, Incarnation(0), Vec::new());
     cluster.drain(survivor);
     let log = &cluster.logs[survivor];
     assert!(log.is_sole_voter() && log.is_dc());
@@ -317,7 +317,7 @@ fn a_forced_epoch_is_durable_before_it_is_announced() {
     // A node that crashes after announcing an epoch must still be in that epoch when it restarts (R-LEDGER-3,
     // R-LEDGER-5).
     let mut cluster = TestCluster::with_founded_epoch([1, 1]);
-    cluster.logs[0].force_epoch(PermitKind::Unfenced, vec![Entry::Noop]);
+    cluster.logs[0].force_epoch(PermitKind::Unfenced, Incarnation(0), vec![Entry::Noop]);
     cluster.logs[0].offer_epoch(&node_name(1));
     let outputs = cluster.logs[0].drain();
     let persisted = outputs.iter().position(|output| matches!(output, LogOutput::Persist { state: Some(_), .. }));
@@ -342,10 +342,10 @@ fn a_node_that_was_left_behind_rejoins_and_votes() {
     // offers it.
     let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     cluster.in_flight.clear();
-    cluster.logs[0].force_epoch(PermitKind::Unfenced, vec![configure_entry(&[0, 1])]);
+    cluster.logs[0].force_epoch(PermitKind::Unfenced, Incarnation(0), vec![configure_entry(&[0, 1])]);
     let identity = cluster.logs[1].identity();
     cluster.logs[1].abandon_epoch();
-    let incarnation = hearth_types::Incarnation(9);
+    let incarnation = Incarnation(9);
     cluster.logs[0].propose(Entry::Admit { node: node_name(1), identity, incarnation });
 
     cluster.logs[0].invite_voter(&node_name(1), None);
@@ -407,10 +407,10 @@ fn an_offer_that_arrives_after_a_forced_epoch_is_ignored() {
     // Both nodes have forced an epoch, so neither epoch descends from the other (R-LEDGER-6).
     let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let old = cluster.epochs()[0].clone().expect("an epoch");
-    cluster.logs[0].force_epoch(PermitKind::Unfenced, Vec::new());
+    cluster.logs[0].force_epoch(PermitKind::Unfenced, Incarnation(0), Vec::new());
     cluster.logs[0].offer_epoch(&node_name(1));
     cluster.drain(0);
-    cluster.logs[1].force_epoch(PermitKind::Unfenced, Vec::new());
+    cluster.logs[1].force_epoch(PermitKind::Unfenced, Incarnation(0), Vec::new());
     let local_epoch = cluster.logs[1].epoch().cloned();
     for (from, to, message) in std::mem::take(&mut cluster.in_flight) {
         cluster.logs[to].handle(&node_name(from), message);
@@ -653,7 +653,7 @@ fn a_stop_sign_with_an_outdated_identity_does_not_hang_the_daemons() {
     let admit = |identity: u64| Entry::Admit {
         node: c.clone(),
         identity: NodeIdentity(identity),
-        incarnation: hearth_types::Incarnation(identity),
+        incarnation: Incarnation(identity),
     };
     let nodes = vec![node_name(0), node_name(1), c.clone()];
     let configure = Entry::Configure { model: hearth_types::ResourceModel::default(), digest: 5, nodes };
@@ -674,4 +674,50 @@ fn a_stop_sign_with_an_outdated_identity_does_not_hang_the_daemons() {
     let state = cluster.logs[dc].cluster_state().expect("a cluster state");
     let voter = state.voters.iter().find(|voter| voter.name == c);
     assert_eq!(voter.map(|voter| voter.identity), Some(NodeIdentity(999)), "c votes under its latest identity");
+}
+
+/// R-SYNC-4. Harm: a node trusts a set that its peer has changed in another epoch, and is promoted without the latest writes.
+#[test]
+fn a_forced_epoch_keeps_the_in_sync_set_only_if_no_other_node_can_have_changed_it() {
+    let sample = include_str!("../../../cib/tests/stored/wire-9/in-sync-state.json");
+    let state: hearth_cib::ClusterState = serde_json::from_str(sample).unwrap();
+    let admitted = state.nodes[&node_name(0)].incarnation;
+    for (permit, incarnation, is_kept) in [
+        (PermitKind::Fenced, admitted, true),
+        (PermitKind::Resigned, admitted, true),
+        (PermitKind::Fenced, Incarnation(admitted.0 + 1), false),
+        (PermitKind::Unfenced, admitted, false),
+    ] {
+        let mut cluster = TestCluster::with_founded_epoch([1, 1]);
+        let dc = cluster.dc();
+        let nodes = vec![node_name(0), node_name(1)];
+        cluster.logs[dc].propose(Entry::Configure { model: (*state.model).clone(), digest: 5, nodes });
+        let mut support = Vec::new();
+        for node in [0, 1] {
+            let identity = cluster.logs[node].identity();
+            cluster.logs[dc].propose(Entry::Admit { node: node_name(node), identity, incarnation: admitted });
+            cluster.logs[dc].propose(Entry::Probed { node: node_name(node), incarnation: admitted });
+            support.push(hearth_cib::VersionSupport {
+                node: node_name(node),
+                incarnation: admitted,
+                newest_version: 9,
+            });
+        }
+        cluster.logs[dc].propose(Entry::RaiseWireVersion { version: 9, support });
+        let request = hearth_cib::RequestId { origin: node_name(0), incarnation: admitted, number: 1 };
+        let resource = state.in_sync.keys().next().unwrap().clone();
+        cluster.logs[dc].propose(Entry::Promote {
+            request,
+            resource: resource.clone(),
+            node: node_name(0),
+            by: "root".into(),
+        });
+        cluster.run_until_idle();
+        let may_promote =
+            |log: &ReplicatedLog| log.cluster_state().unwrap().in_sync[&resource].may_promote(&node_name(0));
+        assert!(may_promote(&cluster.logs[0]));
+
+        cluster.logs[0].force_epoch(permit, incarnation, Vec::new());
+        assert_eq!(may_promote(&cluster.logs[0]), is_kept, "{permit:?}, {incarnation:?}");
+    }
 }

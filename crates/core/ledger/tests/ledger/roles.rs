@@ -153,7 +153,9 @@ impl RoleFixture {
                 cluster.run_until_idle();
                 cluster.node_under_test = other;
             }
-            ReplicaRole::SoleVoter => cluster.replicas[dc].force_epoch(PermitKind::Unfenced, Vec::new()),
+            ReplicaRole::SoleVoter => {
+                cluster.replicas[dc].force_epoch(PermitKind::Unfenced, Incarnation(dc as u64), Vec::new())
+            }
             ReplicaRole::Follower => cluster.node_under_test = other,
             ReplicaRole::Leaderless => {
                 let (state, lines) = cluster.disks[dc].clone();
@@ -352,7 +354,11 @@ const LOCAL_ACTIONS: [(&str, LocalAction); 10] = [
         false
     }),
     ("(force, with a permit)", |cluster| {
-        cluster.replicas[cluster.node_under_test].force_epoch(PermitKind::Unfenced, Vec::new());
+        cluster.replicas[cluster.node_under_test].force_epoch(
+            PermitKind::Unfenced,
+            Incarnation(cluster.node_under_test as u64),
+            Vec::new(),
+        );
         false
     }),
     ("(give the epoch up)", |cluster| {

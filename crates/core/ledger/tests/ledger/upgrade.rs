@@ -2,7 +2,7 @@
 
 use hearth_ledger::founding::FoundingMessage;
 use hearth_ledger::{LogMessage, LogOutput, LogParams, ReplicatedLog};
-use hearth_types::{NodeIdentity, NodeName, PermitKind};
+use hearth_types::{Incarnation, NodeIdentity, NodeName, PermitKind};
 use std::time::Duration;
 
 const SETTINGS_DIGEST: u64 = 77;
@@ -36,7 +36,7 @@ fn the_first_epoch_of_the_previous_release_yields_the_same_state() {
 fn a_forced_epoch_raises_a_state_of_version_1() {
     let mut log = first_epoch(0);
     assert_eq!(log.cluster_state().unwrap().wire_version, 1);
-    log.force_epoch(PermitKind::Fenced, Vec::new());
+    log.force_epoch(PermitKind::Fenced, Incarnation(0), Vec::new());
     assert_eq!(
         log.cluster_state().map(|state| (state.wire_version, state.permit)),
         Some((8, Some(PermitKind::Fenced)))
