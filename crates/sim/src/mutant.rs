@@ -198,4 +198,6 @@ pub enum Mutant {
     StopsWaitingEarly,
     /// A driver confirms a list of replicas before the server has loaded it and the replicas have caught up.
     ConfirmsEarly,
+    /// A driver sends no report while a start is waiting for the duty of the primary.
+    WithholdsStamp,
 }

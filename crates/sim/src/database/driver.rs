@@ -71,6 +71,7 @@ impl Simulator {
                 self.site.hosts[node].kernel.remove(self.site.now, &op.spec.id);
                 OpOutcome::Ok
             }
+            OpAction::Notify => OpOutcome::Ok,
             _ if self.site.is_primary(node) => OpOutcome::Ok,
             _ => OpOutcome::NotRunning,
         };
@@ -106,7 +107,7 @@ impl Simulator {
         names.iter().filter_map(|name| self.site.layout.node(name.as_str())).collect()
     }
 
-    /// Delivers the last report, and takes a step if one is due and no start or stop is in progress.
+    /// Delivers the last report, and takes a step if one is due and no start or stop is changing the server.
     pub(super) fn run_database_driver(&mut self, node: usize) {
         if !self.site.hosts[node].is_responsive() {
             return;
@@ -115,10 +116,14 @@ impl Simulator {
             self.feed_input(node, Input::Replication { resource: super::DATABASE.into(), report: Box::new(report) });
         }
 
+        // A start that is waiting for its duty must not hold back the stamp, because that duty depends on it (R-SYNC-4).
+        let may_report =
+            |op: &RunningOp| self.is_database_op_waiting(node, op) && self.site.mutant != Some(Mutant::WithholdsStamp);
         let is_change =
-            |op: &RunningOp| op.spec.is_replicated() && matches!(op.action, OpAction::Start | OpAction::Stop);
+            |op: &&RunningOp| op.spec.is_replicated() && matches!(op.action, OpAction::Start | OpAction::Stop);
+        let is_busy = !self.site.hosts[node].ops.values().filter(is_change).all(may_report);
         let (now, server) = (self.site.now, &mut self.site.servers[node]);
-        if now < server.driver.next_step_at || self.site.hosts[node].ops.values().any(is_change) {
+        if now < server.driver.next_step_at || is_busy {
             return;
         }
         let Some(duty) = server.driver.duty.clone() else { return };

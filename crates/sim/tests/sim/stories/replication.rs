@@ -6,7 +6,7 @@ use hearth_controller::ClusterState;
 use hearth_sim::database::DATABASE;
 use hearth_sim::layout::{Layout, address, group};
 use hearth_sim::swarm::database_layout;
-use hearth_sim::{Act, FeatureAct};
+use hearth_sim::{Act, FeatureAct, Mutant, Simulator};
 use hearth_types::replication::ServerState;
 use hearth_types::{BASELINE_WIRE_VERSION, NodeFact, REPLICATION_WIRE_VERSION, ResourceId};
 use std::collections::BTreeMap;
@@ -182,6 +182,20 @@ fn a_fenced_pair_fails_over_to_its_replica() {
     let mut cluster = start_cluster(2, |_| {});
     cluster.power_off(A);
     assert_serves_writes(&mut cluster, B);
+}
+
+/// R-SYNC-4. Harm: the start waits for the duty, the duty for the stamp, and the stamp for the end of the start.
+#[test]
+fn a_primary_that_reboots_within_deadtime_reports_its_stamp_during_its_start() {
+    let resumes = |seed, mutant| {
+        let mut world = Simulator::with_healthy_cluster(database_layout(2, None), seed, mutant);
+        world.act(&Act::PowerOff(A));
+        world.run(ms(100 + seed));
+        world.act(&Act::Start(A));
+        world.run_until(world.site.now + ms(1000), |site| site.is_primary(A))
+    };
+    assert!((0..20).all(|seed| resumes(seed, None)));
+    assert!(!(0..20).all(|seed| resumes(seed, Some(Mutant::WithholdsStamp))));
 }
 
 /// R-SYNC-2. Harm: commits wait for a replica that is being serviced.

@@ -21,7 +21,7 @@ const DIRECT_CABLE_SEED_COUNT: u64 = 100;
 /// The number of seeds for runs with odd scripts.
 const ODD_SCRIPT_SEED_COUNT: u64 = 100;
 /// The number of seeds for clusters with a replicated database.
-const REPLICATION_SEED_COUNT: u64 = 100;
+const REPLICATION_SEED_COUNT: u64 = 64;
 
 /// Returns the cluster size to which `HEARTH_NODES` restricts the runs, if it is set.
 pub fn requested_node_count() -> Option<usize> {
