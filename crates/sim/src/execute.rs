@@ -111,11 +111,8 @@ impl Simulator {
             Output::InstallVersion { version, base } => self.begin_installation(node, version, base),
             Output::ConfigureGate { resources } => self.find_other_interfaces(node, &resources),
             // `execute_duty`, `command_database_driver` and `offer` have handled these.
-            Output::Replicate { .. }
-            | Output::RunChecks { .. }
-            | Output::Notify(_)
-            | Output::MembersStopped(_)
-            | Output::Persist { .. } => {}
+            Output::RunChecks { .. } | Output::Notify(_) | Output::MembersStopped(_) => {}
+            Output::Replicate { .. } | Output::Persist { .. } => {}
             // These outputs need no simulation: the simulated kernel needs no setup, and the simulated drivers fetch
             // files from each other directly.
             Output::AdoptAddresses { .. } | Output::Announce { .. } | Output::FromPeer { .. } => {}

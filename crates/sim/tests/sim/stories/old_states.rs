@@ -72,7 +72,7 @@ fn a_new_node_joins_no_outdated_cluster_and_serves_only_once_that_has_died() {
     cluster.start(B);
     cluster.run(ms(8000));
     assert_eq!((cluster.status(B).protocol_version, cluster.owner()), (None, Some(A)), "{}", cluster.report());
-    assert_eq!(cluster.last_heartbeat(B).unwrap().supported_versions, (8, 8));
+    assert_eq!(cluster.last_heartbeat(B).unwrap().supported_versions, (8, hearth_wire::NEWEST_VERSION));
     assert!(cluster.has_event(B, "wire-refused"), "{}", cluster.report());
 
     cluster.power_off(A);
