@@ -1,5 +1,6 @@
 """The faults. Each function injects one, and registers its repair with the round."""
 
+import signal
 import subprocess
 import time
 from collections.abc import Callable
@@ -151,6 +152,16 @@ def kill_server(round: Round) -> None:
     kill(node, lambda process: process.pid in pids)
 
 
+def hang_server(round: Round) -> None:
+    node = round.pick_data_node()
+    servers = [process for process in node.list_processes() if process.name == "postgres"]
+    pids = {process.pid for process in servers}
+    postmasters = {process.pid for process in servers if process.parent not in pids}
+    round.announce("the postmaster of {} is stopped", node)
+    node.kill(lambda process: process.pid in postmasters, signal.SIGSTOP)
+    round.repairs.append(lambda: node.kill(lambda process: process.pid in postmasters, signal.SIGCONT))
+
+
 def kill_daemon(round: Round, node: Host | None = None) -> None:
     victim, unit = node or round.pick_node(), round.manager.unit
     # systemd does not respond on a paused host.
@@ -262,6 +273,7 @@ SIMPLE_FAULTS: dict[str, Fault] = {
     "one-way": cut_one_way,
     "stall": stall_replication,
     "kill-server": kill_server,
+    "hang-server": hang_server,
     "kill-daemon": kill_daemon,
     "kill-driver": kill_driver,
     "full-disk": fill_disk,

@@ -216,12 +216,12 @@ class Host(Machine):
                         processes.append(Process(int(pid), int(rest.split()[1]), name, command))
         return processes
 
-    def kill(self, is_victim: Callable[[Process], bool]) -> int:
-        """Kills processes of this host, and returns their number."""
+    def kill(self, is_victim: Callable[[Process], bool], number: int = signal.SIGKILL) -> int:
+        """Sends a signal to processes of this host, and returns how many they were."""
         victims = [process for process in self.list_processes() if is_victim(process)]
         for process in victims:
             with suppress(ProcessLookupError):
-                os.kill(process.pid, signal.SIGKILL)
+                os.kill(process.pid, number)
         return len(victims)
 
 

@@ -127,6 +127,8 @@ def play_faults(network: Network, writer: Writer) -> None:
     network.type("web1", "hearth drill db")
     expect_rows(network, writer, "the drill", "web1")
     expect_in_sync(network, "web1", "web2")
+    play_mistakes(network, writer)
+    play_end_and_return(network, writer)
 
     network.type("web1", "hearth move db web2")
     expect_rows(network, writer, "the move", "web2")
@@ -147,6 +149,42 @@ def play_faults(network: Network, writer: Writer) -> None:
     expect_in_sync(network, "web1", "web2")
     network["web1"].power_off()
     expect_rows(network, writer, "the failover to the new machine", "web2")
+
+
+def play_mistakes(network: Network, writer: Writer) -> None:
+    """Makes an operator's mistakes on web1, which is the primary, and ends on web1."""
+    network.type("web1", "echo 'shared_bufers = 1GB' | tee -a /etc/postgresql/*/main/postgresql.conf")
+    network.type("web1", "hearth status", "...prevents a restart...")
+    network.type("web1", "hearth node drain web2")
+    expect_rows(network, writer, "a typo, and the replica is drained", "web1")
+    network.type("web1", "hearth node online web2")
+    expect_in_sync(network, "web1", "web2")
+
+    network.type("web2", "kill -STOP $(head -n 1 /var/lib/postgresql/*/main/postmaster.pid); hearth move db web2")
+    expect_rows(network, writer, "a move to a hung replica", "web2")
+    expect_in_sync(network, "web2", "web1")
+    network.type("web2", "hearth move db web1")
+    expect_in_sync(network, "web1", "web2")
+
+
+def play_end_and_return(network: Network, writer: Writer) -> None:
+    """Ends the replication, uses both servers by hand, and sets it up again with the data of web1."""
+    server = "pg_ctlcluster --skip-systemctl-redirect $(ls /etc/postgresql) main"
+    network.type("web1", "cp /etc/ha.d/haresources .; sed -i 's/ replicated::[^ ]*//' /etc/ha.d/haresources")
+    network.type("web1", "hearth apply --yes")
+    for name in DATABASE_HOSTS:
+        expect(f"the driver of {name} exits", lambda name=name: network[name].shell("pgrep -u postgres").returncode == 1)
+    network.type("web2", f"{server} start; {LOCAL_PSQL} -c 'SELECT pg_promote()' -c 'CREATE TABLE own ()'; {server} stop")
+    network.type("web1", f"{server} start")
+    expect_rows(network, writer, "an ordinary server", "web1")
+
+    network.type("web1", f"{server} stop; cp haresources /etc/ha.d; hearth apply --yes || [ $? = 2 ]")
+    network.type("web1", "hearth status", "...Run `hearth promote NODE`...")
+    network.type("web1", "hearth promote web1")
+    network.type("web2", "hearth status", "* web2: needs `hearth rebuild`...")
+    network.type("web2", "hearth rebuild")
+    expect_rows(network, writer, "the setup by hand", "web1")
+    expect_in_sync(network, "web1", "web2")
 
 
 def scene_postgresql(network: Network) -> None:

@@ -183,9 +183,15 @@ fn evaluate_groups(view: &ReportContext<'_>, state: &ClusterState, verification:
     });
     // Constraints that leave a group without a node were reviewed before the change, and are intended.
     let destinations = hearth_scheduler::destinations(state, &alive, |_, _| false);
+    // A database that has just been added waits for `hearth promote`, which needs the new configuration.
+    let awaits_primary = |index: usize| {
+        state.model.groups[index]
+            .replicated()
+            .any(|spec| state.in_sync.get(&spec.id).is_none_or(|set| set.is_recovering))
+    };
     let is_obstructed = |index: usize| {
         groups[index].state == RunState::Blocked
-            || matches!(destinations[index].blocker, Some(DestinationBlocker::Obstacle(..)))
+            || (matches!(destinations[index].blocker, Some(DestinationBlocker::Obstacle(..))) && !awaits_primary(index))
     };
     let has_failed = |index: usize| {
         let members = &state.model.groups[index].resources;

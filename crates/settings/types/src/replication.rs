@@ -57,6 +57,8 @@ pub enum ReplicationDuty {
     Follow(ReplicaDuty),
     /// Do not run.
     Stop,
+    /// Stop, and leave the server to the operator. No further duty follows.
+    Release,
 }
 
 /// The task of the primary.

@@ -133,7 +133,7 @@ impl Simulator {
         report.state = match (self.site.servers[node].upstream, &duty) {
             (_, ReplicationDuty::Follow(duty)) => self.follow_primary(node, duty),
             _ if self.site.is_primary(node) => ServerState::Primary,
-            (None, _) | (_, ReplicationDuty::Stop) => {
+            (None, _) | (_, ReplicationDuty::Stop | ReplicationDuty::Release) => {
                 self.site.stop_standby(node);
                 ServerState::Stopped
             }

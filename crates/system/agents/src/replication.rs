@@ -1,10 +1,13 @@
 //! Runs one driver process for each replicated resource, and exchanges JSON lines with it.
 
 use crate::process::spawn_registered;
-use hearth_types::replication::{DriverCommand, DriverMessage, ReplicationDuty, ReplicationReport, ServerState};
+use hearth_types::replication::{
+    DriverCommand, DriverMessage, PASSWORD_FILE, ReplicationDuty, ReplicationReport, ServerState, parse_password,
+};
 use hearth_types::{NodeName, OpAction, OpId, OpOutcome, ResourceId, ResourceSpec};
-use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -23,6 +26,20 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Receives each report of a driver.
 pub type ReportCallback = Box<dyn Fn(&ResourceId, ReplicationReport) + Send + Sync>;
 
+/// Tests the password and the directories of a replicated resource.
+pub(crate) fn test_files(ha_dir: &Path, spec: &ResourceSpec) -> Result<(), String> {
+    let path = ha_dir.join(PASSWORD_FILE);
+    if parse_password(&std::fs::read_to_string(&path).unwrap_or_default()).is_empty() {
+        return Err(format!("{} is missing or empty", path.display()));
+    }
+    if path.metadata().is_ok_and(|file| file.mode() & 0o007 != 0) {
+        return Err(format!("every user has access to {}; run chmod 600", path.display()));
+    }
+    let mut required = spec.args.iter().skip(1).zip(["postgresql.conf", "postgres"]);
+    let missing = required.find(|(directory, file)| !Path::new(directory).join(file).exists());
+    missing.map_or(Ok(()), |(directory, file)| Err(format!("there is no {file} in {directory}")))
+}
+
 enum DriverRequest {
     Duty(ReplicationDuty),
     Operate(OpId, OpAction, oneshot::Sender<OpOutcome>),
@@ -40,6 +57,8 @@ struct DriverSettings {
 pub struct ReplicationDrivers {
     settings: Arc<DriverSettings>,
     drivers: Mutex<BTreeMap<ResourceId, DriverHandle>>,
+    /// The resources whose last duty was [`ReplicationDuty::Release`]. A late probe must not start their driver again.
+    released: Mutex<BTreeSet<ResourceId>>,
 }
 
 struct DriverHandle {
@@ -53,6 +72,7 @@ impl ReplicationDrivers {
         ReplicationDrivers {
             settings: Arc::new(DriverSettings { node, password_file, on_report }),
             drivers: Mutex::default(),
+            released: Mutex::default(),
         }
     }
 
@@ -75,11 +95,22 @@ impl ReplicationDrivers {
 
     /// Replaces the duty of a resource's server. Needs the tokio runtime.
     pub fn set_duty(&self, spec: &ResourceSpec, duty: ReplicationDuty) {
+        let is_last = duty == ReplicationDuty::Release;
         self.send(spec, DriverRequest::Duty(duty));
+        let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
+        released.remove(&spec.id);
+        if is_last {
+            released.insert(spec.id.clone());
+            self.drivers.lock().unwrap_or_else(PoisonError::into_inner).remove(&spec.id);
+        }
     }
 
     /// Runs an operation. The caller sets its time limit.
     pub(crate) async fn run(&self, spec: &ResourceSpec, id: OpId, action: OpAction) -> OpOutcome {
+        if action == OpAction::Probe && self.released.lock().unwrap_or_else(PoisonError::into_inner).contains(&spec.id)
+        {
+            return OpOutcome::NotRunning;
+        }
         let (sender, outcome) = oneshot::channel();
         self.send(spec, DriverRequest::Operate(id, action, sender));
         outcome.await.unwrap_or(OpOutcome::Cancelled)
@@ -123,7 +154,7 @@ impl DriverLink {
 
     async fn duty_command(&self) -> Option<DriverCommand> {
         let password = tokio::fs::read_to_string(&self.settings.password_file).await.unwrap_or_default();
-        Some(DriverCommand::Duty(self.duty.clone()?, hearth_types::replication::parse_password(&password).to_owned()))
+        Some(DriverCommand::Duty(self.duty.clone()?, parse_password(&password).to_owned()))
     }
 
     /// Runs one process. Returns `Ok` once the daemon has ended it.

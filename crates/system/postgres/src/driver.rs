@@ -16,7 +16,7 @@ use std::io::Write;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// The pause between two steps.
 const STEP_INTERVAL: Duration = Duration::from_millis(200);
@@ -57,6 +57,7 @@ pub fn run_driver(node: &str, args: Vec<String>) -> anyhow::Result<()> {
         lock: None,
         settings: None,
         config_check: None,
+        last_report: None,
         session: LocalSession::default(),
         primary: None,
         replica: None,
@@ -143,6 +144,7 @@ struct Worker<'a> {
     settings: Option<Settings>,
     /// The time and the result of the last check of the configuration.
     config_check: Option<(Instant, Option<String>)>,
+    last_report: Option<ReplicationReport>,
     session: LocalSession,
     primary: Option<Primary>,
     replica: Option<Replica>,
@@ -151,13 +153,13 @@ struct Worker<'a> {
 impl Worker<'_> {
     /// Runs steps and operations until the daemon is gone. An operation interrupts whatever is in progress.
     async fn run(mut self, mut operations: mpsc::UnboundedReceiver<(OpId, OpAction)>) {
-        let (mut operation, mut last_report) = (None, None);
+        let mut operation = None;
         loop {
             let is_last = operations.is_closed();
             let work = async {
                 match operation.take() {
                     Some((id, action)) => send(&DriverMessage::Finished(id, outcome_of(self.operate(action).await))),
-                    None => self.step_and_pause(&mut last_report).await,
+                    None => self.step_and_pause().await,
                 }
             };
             // A step is finished even without a daemon, because an interrupted rewind would cost the data.
@@ -190,27 +192,38 @@ impl Worker<'_> {
         }
 
         let instance = self.shared.instance().await?;
-        let leading =
-            timeout(DUTY_TIMEOUT, self.duties.wait_for(|(duty, _)| matches!(duty, ReplicationDuty::Lead(_)))).await;
-        let Some(ReplicationDuty::Lead(duty)) = leading.ok().and_then(Result::ok).map(|duty| duty.0.clone()) else {
-            bail!("this node is not known to have every acknowledged write");
+        let deadline = Instant::now() + DUTY_TIMEOUT;
+        let duty = loop {
+            let duty = self.duties.borrow().0.clone();
+            match duty {
+                ReplicationDuty::Lead(duty) => break duty,
+                _ if Instant::now() >= deadline => bail!("this node is not known to have every acknowledged write"),
+                // After a boot, the duty follows from the report of the stamp.
+                ReplicationDuty::Hold if self.duties.has_changed().is_ok() => self.step_and_pause().await,
+                _ => sleep(SHORT_INTERVAL).await,
+            }
         };
-        self.take_over(&instance)?;
+        self.take_over(&instance).await?;
         let settings = cached_settings(&mut self.settings, &instance).await?;
         primary::start(&instance, settings, &duty).await.map(|()| OpOutcome::Ok)
     }
 
-    fn take_over(&mut self, instance: &Instance) -> anyhow::Result<()> {
-        if self.lock.is_none() {
-            self.lock =
-                Some(instance.try_lock(DRIVER_LOCK)?.context("the driver of the previous hearthd is still working")?);
+    /// Waits until no other driver controls the server. That of a previous daemon, or of a renamed resource, is about to exit.
+    async fn take_over(&mut self, instance: &Instance) -> anyhow::Result<()> {
+        let deadline = Instant::now() + DUTY_TIMEOUT;
+        while self.lock.is_none() {
+            self.lock = instance.try_lock(DRIVER_LOCK)?;
+            if self.lock.is_none() {
+                ensure!(Instant::now() < deadline, "another driver is still working on {}", instance.data.display());
+                sleep(SHORT_INTERVAL).await;
+            }
         }
         Ok(())
     }
 
-    async fn step_and_pause(&mut self, last_report: &mut Option<ReplicationReport>) {
+    async fn step_and_pause(&mut self) {
         let mut report = ReplicationReport::default();
-        last_report.take_if(|_| self.duties.has_changed().unwrap_or_default());
+        self.last_report.take_if(|_| self.duties.has_changed().unwrap_or_default());
         if let Err(error) = self.step(&mut report).await {
             if error.is::<NeedsRebuild>() {
                 report.state = ServerState::NeedsRebuild;
@@ -227,12 +240,12 @@ impl Worker<'_> {
             _ if self.primary.as_ref().is_some_and(Primary::is_confirming) => SHORT_INTERVAL,
             _ => STEP_INTERVAL,
         };
-        if last_report.as_ref() != Some(&report) {
-            send(&DriverMessage::Report(last_report.insert(report).clone()));
+        if self.last_report.as_ref() != Some(&report) {
+            send(&DriverMessage::Report(self.last_report.insert(report).clone()));
         }
         tokio::select! {
             // The daemon ignores reports until it has sent the first duty, so each duty is answered with one.
-            Ok(()) = self.duties.changed() => *last_report = None,
+            Ok(()) = self.duties.changed() => self.last_report = None,
             () = sleep(pause), if self.duties.has_changed().is_ok() => {}
             else => {}
         }
@@ -250,8 +263,13 @@ impl Worker<'_> {
     }
 
     async fn step(&mut self, report: &mut ReplicationReport) -> anyhow::Result<()> {
+        let instance = self.shared.instance().await;
+        let is_acting = self.duties.borrow().0 != ReplicationDuty::Hold;
+        if let Some(instance) = instance.as_ref().ok().filter(|_| is_acting) {
+            self.take_over(instance).await?;
+        }
         let (duty, password) = self.duties.borrow_and_update().clone();
-        let instance = self.shared.instance().await?;
+        let (instance, duty) = (instance?, if self.lock.is_some() { duty } else { ReplicationDuty::Hold });
         let is_primary = instance.is_running_as_primary();
         report.stamp = instance.stamp();
         report.state = match instance.postmaster() {
@@ -261,10 +279,6 @@ impl Worker<'_> {
         };
         self.primary.take_if(|_| !is_primary || !matches!(duty, ReplicationDuty::Lead(_)));
         self.replica.take_if(|replica| !matches!(&duty, ReplicationDuty::Follow(duty) if replica.is_for(duty)));
-
-        if duty != ReplicationDuty::Hold {
-            self.take_over(&instance)?;
-        }
 
         match &duty {
             ReplicationDuty::Lead(duty) if is_primary => {
@@ -292,6 +306,10 @@ impl Worker<'_> {
             ReplicationDuty::Stop if report.state == ServerState::Connecting => {
                 (report.state, self.settings) = (ServerState::Stopped, None);
                 instance.shut_down().await.context("cannot stop the replica")
+            }
+            ReplicationDuty::Release if report.stamp.is_some() && !is_primary => {
+                instance.shut_down().await?;
+                primary::release(&instance).await
             }
             _ => Ok(()),
         }

@@ -22,6 +22,10 @@ pub(crate) struct StampFile {
 }
 
 impl StampFile {
+    pub(crate) fn write(&self, data: &Path) -> anyhow::Result<()> {
+        write_if_changed(&data.join(STAMP_FILE), &serde_json::to_vec(self)?).map(drop)
+    }
+
     /// Returns the stamp as it applies to `node`. A node has never acted on the revision that it has copied from another.
     pub(crate) fn stamp_of(&self, node: &NodeName) -> DataStamp {
         if self.node == *node { self.stamp } else { DataStamp { lineage: self.stamp.lineage, ..DataStamp::default() } }

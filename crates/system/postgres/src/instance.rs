@@ -75,8 +75,8 @@ impl Instance {
         let mut instance = Instance { node: node.clone(), data: config.clone(), config, programs };
         if instance.config_file().exists() {
             instance.data = instance.setting("data_directory").await?.into();
-        } else if instance.config.starts_with("/etc") {
-            bail!("{} does not exist; copy its directory from another node", instance.config_file().display());
+        } else if instance.config.starts_with("/etc") || instance.config.join("PG_VERSION").exists() {
+            bail!("{} does not exist", instance.config_file().display());
         }
         instance.data = instance.data.canonicalize().unwrap_or(instance.data);
         Ok(instance)
@@ -129,10 +129,12 @@ impl Instance {
         }
     }
 
-    /// Returns the stamp of the data, or `None` if the data is missing or incomplete.
+    /// Returns the stamp of the data, or `None` if the data is missing or incomplete. A copy that an operator has promoted by
+    /// hand has none either, because its writes must never be rewound.
     pub(crate) fn stamp(&self) -> Option<DataStamp> {
         let text = fs::read(self.data.join(STAMP_FILE)).ok().filter(|_| !self.rewind_marker().exists())?;
-        Some(serde_json::from_slice::<StampFile>(&text).ok()?.stamp_of(&self.node))
+        let stamp = serde_json::from_slice::<StampFile>(&text).ok()?.stamp_of(&self.node);
+        (stamp.revision > 0 || self.standby_signal().exists()).then_some(stamp)
     }
 
     /// Returns a command for one of PostgreSQL's programs, with untranslated messages. The program ends with the command.

@@ -2,12 +2,12 @@
 
 use crate::REPLICATION_ROLE;
 use crate::config_error::{ConfigError, find_error};
-use crate::files::{self, STAMP_FILE, StampFile};
+use crate::files::{self, StampFile};
 use crate::instance::{DATA_LOCK, Instance, run};
 use crate::process::POLL_INTERVAL;
 use crate::progress::ProgressTracker;
 use crate::session::{LocalSession, Row, Session};
-use crate::settings::{Role, SETTINGS_INTERVAL, Settings, replica_name, standby_names};
+use crate::settings::{Role, SETTINGS_FILE, SETTINGS_INTERVAL, Settings, replica_name, standby_names};
 use anyhow::{Context, bail, ensure};
 use hearth_types::NodeName;
 use hearth_types::replication::{PrimaryDuty, ReplicaProgress, ReplicationReport};
@@ -39,8 +39,7 @@ const REWIND_FUNCTIONS: &str = "pg_ls_dir(text, boolean, boolean), pg_stat_file(
 
 /// Stores the stamp, and then the list of synchronous replicas. The stamp must never be older than the list (R-SYNC-4).
 fn apply_duty(instance: &Instance, settings: &Settings, duty: &PrimaryDuty) -> anyhow::Result<()> {
-    let stamp = serde_json::to_vec(&StampFile { node: instance.node.clone(), stamp: duty.stamp })?;
-    files::write_if_changed(&instance.data.join(STAMP_FILE), &stamp)?;
+    StampFile { node: instance.node.clone(), stamp: duty.stamp }.write(&instance.data)?;
     settings.apply(instance, Role::Primary(&duty.synchronous))
 }
 
@@ -61,19 +60,16 @@ pub(crate) async fn start(instance: &Instance, settings: &Settings, duty: &Prima
     let is_usable = instance.is_running_as_primary()
         || (duty.synchronous.is_empty()
             && session.query(instance, is_paused).await.is_ok_and(|rows| !rows[0].is_true(0)));
-    let mut may_restart = is_usable;
+    let mut limits = None;
     if !is_usable {
-        launch_for_promotion(instance).await?;
+        launch_for_promotion(instance, &mut limits).await?;
     }
 
     let mut requested_at = None;
     loop {
         if instance.postmaster().is_none() {
             // A standby exits if the rest of its log raises one of the limits.
-            if !std::mem::take(&mut may_restart) {
-                return Err(instance.exit_error());
-            }
-            launch_for_promotion(instance).await?;
+            launch_for_promotion(instance, &mut limits).await?;
         } else if instance.standby_signal().exists() {
             // The request fails during a crash recovery, and a server that is only just starting discards it.
             if requested_at.is_none_or(|at: Instant| at.elapsed() >= PROMOTE_INTERVAL) {
@@ -98,15 +94,36 @@ pub(crate) async fn start(instance: &Instance, settings: &Settings, duty: &Prima
     }
 }
 
-/// Starts a server that will be the primary. Without a hot standby, it does not need the limits of its predecessor.
-async fn launch_for_promotion(instance: &Instance) -> anyhow::Result<()> {
+/// Starts a server that will be the primary. `limits` are those of the last attempt, which is repeated only with higher ones.
+async fn launch_for_promotion(instance: &Instance, limits: &mut Option<Vec<String>>) -> anyhow::Result<()> {
     instance.kill().await?;
-    if instance.was_primary(&instance.control_data().await?) {
+    let control = instance.control_data().await?;
+    let needed = if instance.was_primary(&control) {
         files::remove(&instance.standby_signal())?;
+        Vec::new()
     } else {
         files::write_if_changed(&instance.standby_signal(), b"")?;
+        instance.raised_limits(&control).await?
+    };
+    if limits.as_ref() == Some(&needed) {
+        return Err(instance.exit_error());
     }
-    instance.launch(&["hot_standby=off".into()]).await
+    instance.launch(limits.insert(needed)).await
+}
+
+/// Turns a stopped primary into an ordinary server, which neither waits for replicas nor keeps the log for them.
+pub(crate) async fn release(instance: &Instance) -> anyhow::Result<()> {
+    if instance.was_primary(&instance.control_data().await?) {
+        files::remove(&instance.own_file(SETTINGS_FILE)?)?;
+        files::remove(&instance.standby_signal())?;
+        for slot in std::fs::read_dir(instance.data.join("pg_replslot"))? {
+            let slot = slot?;
+            if slot.file_name().as_encoded_bytes().starts_with(b"hearth_") {
+                std::fs::remove_dir_all(slot.path())?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Stops the primary. If anything else starts the server afterwards, it will be a standby.
@@ -115,8 +132,10 @@ pub(crate) async fn stop(instance: &Instance, is_responsive: bool) -> anyhow::Re
         instance.shut_down().await?;
     }
     instance.kill().await?;
-    // A full disk must not turn a complete stop into a failed one.
-    let _ = files::write_if_changed(&instance.standby_signal(), b"");
+    if instance.stamp().is_some() {
+        // A full disk must not turn a complete stop into a failed one.
+        let _ = files::write_if_changed(&instance.standby_signal(), b"");
+    }
     Ok(())
 }
 

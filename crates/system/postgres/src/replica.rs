@@ -1,11 +1,11 @@
 //! Keeps the server following its primary, and rewinds it if the two have diverged.
 
-use crate::files;
+use crate::files::{self, STAMP_FILE, StampFile};
 use crate::instance::{Instance, last_error, run};
 use crate::session::{LocalSession, QUERY_TIMEOUT, Source};
 use crate::settings::{Role, SETTINGS_INTERVAL, Settings};
 use anyhow::{bail, ensure};
-use hearth_types::replication::{ReplicaDuty, ServerState};
+use hearth_types::replication::{DataStamp, ReplicaDuty, ServerState};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -110,6 +110,11 @@ impl Replica {
             (self.active_at, self.replayed) = (Instant::now(), replayed.to_owned());
         }
         if is_steady {
+            // The rewind has shown that the primary has a newer stamp. If it had nothing to copy, it has left the old one.
+            if self.rewound_to.is_some() && instance.stamp().is_some_and(|stamp| stamp.revision > 0) {
+                let stamp = DataStamp { lineage: duty.lineage, ..DataStamp::default() };
+                StampFile { node: duty.primary.clone(), stamp }.write(&instance.data)?;
+            }
             return Ok(ServerState::Streaming);
         }
         if self.active_at.elapsed() >= DIAGNOSE_AFTER && duty.may_rewind && !is_streaming {
@@ -229,6 +234,9 @@ pub(crate) fn check_data(instance: &Instance, duty: &ReplicaDuty) -> Result<(), 
         Some(stamp) if stamp.lineage == duty.lineage => return Ok(()),
         Some(_) => "a promotion was forced, and this copy may hold acknowledged writes that the primary lacks",
         None if instance.rewind_marker().exists() => "a rewind was interrupted",
+        None if instance.data.join(STAMP_FILE).exists() => {
+            "it was promoted outside Hearth, and may hold writes of its own"
+        }
         None => "it has no copy of this database",
     };
     Err(NeedsRebuild(reason.into()))

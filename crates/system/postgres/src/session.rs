@@ -5,6 +5,7 @@ use crate::instance::Instance;
 use crate::{REPLICATION_ROLE, SYSTEM_USER};
 use anyhow::{Context, anyhow, ensure};
 use hearth_types::NodeName;
+use hearth_types::replication::PASSWORD_FILE;
 use std::str::FromStr;
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -152,7 +153,7 @@ impl Source {
             ensure!(row.number(1) == Some(timeline), "it has not finished its first checkpoint");
             let conninfo = format!(
                 "host={host} port={port} user={REPLICATION_ROLE} dbname=postgres connect_timeout=5 keepalives_idle=5 \
-                 keepalives_interval=2 keepalives_count=5"
+                 keepalives_interval=2 keepalives_count=5 options='-c jit=off -c statement_timeout=0'"
             );
             Ok(Source { session, conninfo, stamp, timeline })
         };
@@ -161,6 +162,12 @@ impl Source {
         for host in hosts {
             match timeout(QUERY_TIMEOUT, attempt(host)).await {
                 Ok(Ok(source)) => return Ok(source),
+                Ok(Err(refusal)) if refusal.to_string().contains("password") => {
+                    error = anyhow!("{refusal}; {PASSWORD_FILE} must be equal on all nodes")
+                }
+                Ok(Err(refusal)) if format!("{refusal:#}").contains("refused") => {
+                    error = anyhow!("{host} refuses connections on port {port}; check listen_addresses there")
+                }
                 Ok(Err(refusal)) => error = refusal,
                 Err(_) => error = anyhow!("{host} does not respond on port {port}"),
             }

@@ -11,12 +11,13 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The settings that decide what a commit means and where a replica connects. `ALTER SYSTEM` must not override them.
-const PROTECTED_SETTINGS: [&str; 7] = [
+const PROTECTED_SETTINGS: [&str; 8] = [
     "synchronous_standby_names",
     "synchronous_commit",
     "fsync",
     "full_page_writes",
     "wal_log_hints",
+    "hot_standby",
     "primary_conninfo",
     "primary_slot_name",
 ];
@@ -35,6 +36,9 @@ const CONNECTION_TIMEOUT: &str = "5s";
 
 /// The interval at which the settings are written again. They depend on the free space, and an operator may have overridden them.
 pub(crate) const SETTINGS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The name of the included file.
+pub(crate) const SETTINGS_FILE: &str = "settings.conf";
 
 /// The role for which the settings are written.
 #[derive(Clone, Copy)]
@@ -123,7 +127,7 @@ impl Settings {
 
     /// Writes the settings for a role, and makes a running server load them if anything has changed.
     pub(crate) fn apply(&self, instance: &Instance, role: Role<'_>) -> anyhow::Result<()> {
-        let path = instance.own_file("settings.conf")?;
+        let path = instance.own_file(SETTINGS_FILE)?;
         let mut has_changed = write_if_changed(&path, self.render(instance, role)?.as_bytes())?;
         // The reload must follow a changed list of replicas even if one of the operator's files cannot be written.
         let edited = self.edit_operator_files(instance, &path);
@@ -142,7 +146,7 @@ impl Settings {
         // A rewind reads the log back to the last common checkpoint, which no slot retains.
         let kept = self.max_wal_size.min(retained);
         let mut common = format!(
-            "# Hearth rewrites this file.\nsynchronous_commit = on\nfsync = on\nfull_page_writes = on\nwal_log_hints = on\n\
+            "# Hearth rewrites this file.\nsynchronous_commit = on\nfsync = on\nfull_page_writes = on\nwal_log_hints = on\nhot_standby = on\n\
              max_slot_wal_keep_size = {retained}MB\nwal_keep_size = {kept}MB\n"
         );
 
@@ -165,13 +169,13 @@ impl Settings {
                     write_if_changed(&passfile, format!("*:*:*:{REPLICATION_ROLE}:{password}\n").as_bytes())?;
                     let conninfo = format!(
                         "host={} port={} user={REPLICATION_ROLE} application_name={name} passfile={} connect_timeout=2 \
-                     options='-c wal_sender_timeout={CONNECTION_TIMEOUT}'",
+                     options='-c wal_sender_timeout={CONNECTION_TIMEOUT} -c tcp_user_timeout={CONNECTION_TIMEOUT}'",
                         quote(&hosts.join(",")),
                         self.port,
                         quote(&passfile.to_string_lossy()),
                     );
                     format!(
-                        "synchronous_standby_names = ''\nprimary_conninfo = {}\nprimary_slot_name = {name}\nhot_standby = on\n\
+                        "synchronous_standby_names = ''\nprimary_conninfo = {}\nprimary_slot_name = {name}\n\
                      wal_receiver_timeout = {CONNECTION_TIMEOUT}\nwal_retrieve_retry_interval = 500ms\n",
                         quote(&conninfo)
                     )

@@ -201,9 +201,13 @@ impl Resources {
             }
         }
         // The state lacks a resource either because it was removed, or because this node is changing its epoch.
-        let is_removed =
-            |id: &ResourceId| current_state(cluster).is_some_and(|state| state.active_flag(id, local).is_none());
-        let leftover_duty = |id| if is_removed(&id) { ReplicationDuty::Stop } else { ReplicationDuty::Hold };
+        let is_removed = |id: &ResourceId| {
+            current_state(cluster).is_some_and(|state| {
+                let has_copy = |(group, _)| state.data_nodes(group).any(|node| node == local);
+                state.active_flag(id, local).is_none() && !state.model.resource(id).is_some_and(has_copy)
+            })
+        };
+        let leftover_duty = |id| if is_removed(&id) { ReplicationDuty::Release } else { ReplicationDuty::Hold };
         duties.extend(before.into_iter().map(|(id, server)| (server, leftover_duty(id))));
 
         let mut entries = Vec::new();
@@ -213,24 +217,24 @@ impl Resources {
                 match &duty {
                     ReplicationDuty::Lead(duty) => server.issued_stamp = Some(duty.stamp),
                     ReplicationDuty::Follow(_) => server.issued_stamp = None,
-                    ReplicationDuty::Hold | ReplicationDuty::Stop => {}
+                    ReplicationDuty::Hold | ReplicationDuty::Stop | ReplicationDuty::Release => {}
                 }
                 server.duty = Some(duty.clone());
                 cx.fx.out.push(Output::Replicate { resource: Box::new(server.spec.clone()), duty: Box::new(duty) });
             }
+            let is_released = server.duty == Some(ReplicationDuty::Release);
             if let Some(state) = current_state(cluster) {
                 for (fact, value) in
                     [NodeFact::Server(id.as_str()), NodeFact::Lag(id.as_str())].into_iter().zip(server.facts())
                 {
-                    let value = value.filter(|_| state.in_sync.contains_key(&id));
-                    self.attributes.set_local_attribute(cluster, now, &fact.name(), value);
+                    self.attributes.set_local_attribute(cluster, now, &fact.name(), value.filter(|_| !is_released));
                 }
                 let (resource, node, incarnation, epoch) =
                     (id.clone(), local.clone(), cluster.incarnation(), state.epoch.clone());
                 let update = server.due_update(state, local);
                 entries.extend(update.map(|update| Entry::InSync { resource, node, incarnation, epoch, update }));
             }
-            self.replication.servers.insert(id, server);
+            self.replication.servers.extend((!is_released).then_some((id, server)));
         }
 
         let is_in_transit =

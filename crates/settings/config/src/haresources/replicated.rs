@@ -1,15 +1,15 @@
 //! Validates `replicated::postgresql::DIRECTORY[::PROGRAMS]`, and the cluster that it needs.
 
 use super::{ResourceDraft, ResourceReader};
-use crate::ClusterConfig;
 use crate::lex::Word;
 use crate::report::{Report, error};
+use crate::{ClusterConfig, FileKind};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_types::replication::REPLICATED_AGENT;
-use hearth_types::{AgentClass, GroupSpec, REPLICATION_WIRE_VERSION, ResourceKind};
+use hearth_types::{AgentClass, GroupSpec, REPLICATION_WIRE_VERSION, ResourceKind, ResourceSpec};
 
 const FORM: &str =
     "write replicated::postgresql::DIRECTORY in haresources, with the directory that holds postgresql.conf";
@@ -39,9 +39,18 @@ impl ResourceReader<'_> {
     }
 }
 
-/// Refuses replicated resources in a cluster that could not decide which copy of the data is current (R-SYNC-4).
+/// Refuses a replicated resource that follows an address, or that is in a cluster that could not decide which copy of the data is current (R-SYNC-4).
 pub(crate) fn check_cluster(groups: &[GroupSpec], cluster: &ClusterConfig, report: &mut Report) {
     let Some(spec) = groups.iter().flat_map(GroupSpec::replicated).next() else { return };
+    let follows_address = |group: &&GroupSpec| {
+        group.resources.iter().skip_while(|it| it.address().is_none()).any(ResourceSpec::is_replicated)
+    };
+    if let Some(group) = groups.iter().find(follows_address) {
+        let title =
+            format!("clients of {} would reach a replica before it is promoted, and read outdated rows", group.id);
+        let diagnostic = error("replicated-after-address", None, title).help("write the database before the address");
+        report.push_for_file(FileKind::Haresources, diagnostic);
+    }
     if cluster.nodes.len() < 3 && !(cluster.nodes.len() == 2 && cluster.fencing.is_configured()) {
         let title = format!("{} needs a third node or fence devices", spec.id);
         let help = "a node of a pair cannot tell a failed peer from a split, so both could accept writes; \

@@ -218,6 +218,7 @@ fn a_replicated_database_needs_a_majority_or_fence_devices() {
         assert_eq!(errors(witness, word, None), ["bad-replicated"], "{word}");
     }
     assert_eq!(errors(witness, &format!("{database} {database}/::/opt/bin"), None), ["owned-twice"]);
+    assert_eq!(errors(witness, &format!("192.0.2.9/24/eth0 {database}"), None), ["replicated-after-address"]);
     let primitive = "primitive db heartbeat:replicated params 1=postgresql 2=/db\n";
     assert_eq!(errors(witness, "", Some(primitive)), ["bad-replicated"]);
 }

@@ -15,11 +15,9 @@ use crate::driver::Driver;
 use crate::process::{ProcessResult, confine};
 use crate::script::{self, Scripts};
 use hearth_net::NetworkSnapshot;
-use hearth_types::replication::{PASSWORD_FILE, parse_password};
 use hearth_types::resource::check::HealthCheck;
 use hearth_types::{AddressSpec, Readiness, ReadinessError, ResourceSpec};
 use std::net::IpAddr;
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -55,16 +53,9 @@ impl ReadinessContext<'_> {
             Driver::Filesystem(mount) => {
                 crate::filesystem::test_mount(self, &mount).await.map(|()| "its source and mount point are usable")
             }
-            Driver::Replicated => {
-                let path = self.scripts.ha_dir.join(PASSWORD_FILE);
-                match parse_password(&std::fs::read_to_string(&path).unwrap_or_default()) {
-                    "" => Err(ReadinessError::Failed(format!("{} is missing or empty", path.display()))),
-                    _ if path.metadata().is_ok_and(|file| file.mode() & 0o007 != 0) => Err(ReadinessError::Failed(
-                        format!("every user has access to {}; run chmod 600", path.display()),
-                    )),
-                    _ => Ok("it has the password for the replication"),
-                }
-            }
+            Driver::Replicated => crate::replication::test_files(&self.scripts.ha_dir, spec)
+                .map(|()| "its directories and its password exist")
+                .map_err(ReadinessError::Failed),
             Driver::Balance(_) => Err(ReadinessError::NotTested("`hearth check` validates its file".into())),
             Driver::Check => match HealthCheck::parse(&spec.args) {
                 Ok(HealthCheck::Command { program, .. }) => {
