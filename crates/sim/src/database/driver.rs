@@ -47,7 +47,10 @@ impl Simulator {
             (Output::Replicate { duty, .. }, _) => {
                 (server.driver.duty, server.driver.last_report) = (Some((**duty).clone()), None);
             }
-            (Output::Halt { .. }, Some(ReplicationDuty::Follow(_) | ReplicationDuty::Stop)) => server.upstream = None,
+            (
+                Output::Halt { .. },
+                Some(ReplicationDuty::Follow(_) | ReplicationDuty::Stop | ReplicationDuty::Release),
+            ) => server.upstream = None,
             _ => {}
         }
     }

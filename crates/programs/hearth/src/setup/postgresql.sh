@@ -15,8 +15,8 @@ query() {
 list_servers() {
     for process in /proc/[0-9]*; do
         case $(cat "$process/comm" 2>/dev/null) in postgres | postmaster) ;; *) continue ;; esac
-        # A server in a container has its own /proc/self.
-        [ "$process/root/proc" -ef /proc ] || continue
+        # Skip the servers of containers.
+        [ "$(readlink "$process/ns/pid")" = "$(readlink /proc/self/ns/pid)" ] || continue
         data=$(readlink "$process/cwd") || continue
         [ "$(head -n 1 "$data/postmaster.pid" 2>/dev/null)" = "${process#/proc/}" ] || continue
         programs=$(dirname "$(readlink "$process/exe")")
