@@ -7,7 +7,9 @@ use crate::instance::{DATA_LOCK, Instance, run};
 use crate::process::POLL_INTERVAL;
 use crate::progress::ProgressTracker;
 use crate::session::{LocalSession, Row, Session};
-use crate::settings::{Role, SETTINGS_FILE, SETTINGS_INTERVAL, Settings, replica_name, standby_names};
+use crate::settings::{
+    OperatorFileError, Role, SETTINGS_FILE, SETTINGS_INTERVAL, Settings, replica_name, standby_names,
+};
 use anyhow::{Context, bail, ensure};
 use hearth_types::NodeName;
 use hearth_types::replication::{PrimaryDuty, ReplicaProgress, ReplicationReport};
@@ -52,7 +54,11 @@ pub(crate) async fn start(instance: &Instance, settings: &Settings, duty: &Prima
     ensure!(!instance.rewind_marker().exists(), "the data is damaged, because a rewind was interrupted");
     let is_same_lineage = instance.stamp().is_some_and(|stamp| stamp.lineage == duty.stamp.lineage);
     ensure!(is_same_lineage || duty.is_forced, "{} does not hold the data of this cluster", instance.data.display());
-    apply_duty(instance, settings, duty)?;
+    match apply_duty(instance, settings, duty) {
+        // A primary without replicas needs none of these lines, so they must not prevent a failover.
+        Err(error) if error.is::<OperatorFileError>() && duty.synchronous.is_empty() => {}
+        result => result?,
+    }
 
     let mut session = LocalSession::default();
     // A running standby may not load a list of replicas before its first commit, and one that is paused or hung needs a restart.
@@ -188,10 +194,10 @@ impl Primary {
             (self.applied, self.target, self.is_confirmed, self.outdated_since) = (None, None, false, None);
             self.changed_at = Some(Instant::now());
         }
-        if self.outdated_since.is_some()
-            || self.applied.as_ref().is_none_or(|(_, at)| at.elapsed() >= SETTINGS_INTERVAL)
-        {
-            apply_duty(instance, settings, duty)?;
+        let is_due = self.outdated_since.is_some()
+            || self.applied.as_ref().is_none_or(|(_, at)| at.elapsed() >= SETTINGS_INTERVAL);
+        let applied = if is_due { apply_duty(instance, settings, duty) } else { Ok(()) };
+        if is_due && applied.is_ok() {
             self.applied = Some((duty.clone(), Instant::now()));
         }
 
@@ -200,6 +206,8 @@ impl Primary {
         let (server, senders) = (of_kind("server")[0], of_kind("replica"));
         let position = server.number(2).context("the server has no log position")?;
         report.replicas = self.track_replicas(duty, position, &senders);
+        // A stalled replica is reported even after an error, because its removal may still release the commits.
+        applied?;
 
         update_slots((instance, session), duty, &of_kind("slot")).await?;
         if self.password.as_deref() != Some(password) && !password.is_empty() {

@@ -26,14 +26,9 @@ const STATE_QUERY: &str = "\
      WHERE slot_type = 'physical' AND slot_name LIKE 'hearth\\_%' AND NOT active)";
 
 /// The error for data that cannot follow the primary.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct NeedsRebuild(pub String);
-
-impl std::fmt::Display for NeedsRebuild {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
 
 /// The driver's knowledge about a replica of one primary.
 pub(crate) struct Replica {
@@ -46,6 +41,7 @@ pub(crate) struct Replica {
     limits: Option<Vec<String>>,
     replayed: String,
     was_streaming: bool,
+    was_paused: bool,
     /// The timeline of the primary for which the last rewind has succeeded.
     rewound_to: Option<u32>,
 }
@@ -60,6 +56,7 @@ impl Replica {
             limits: None,
             replayed: String::new(),
             was_streaming: false,
+            was_paused: false,
             rewound_to: None,
         }
     }
@@ -95,7 +92,7 @@ impl Replica {
             Ok(rows) => rows,
         };
         let (is_streaming, replayed) = (rows[0].is_true(0), rows[0].text(1));
-        if rows[0].is_true(2) {
+        if !std::mem::replace(&mut self.was_paused, rows[0].is_true(2)) && self.was_paused {
             // The replay pauses when the primary has raised a limit, which takes a restart. An operator may also have paused it.
             let limits = instance.raised_limits(&instance.control_data().await?).await?;
             if !limits.is_empty() && self.limits.as_ref() != Some(&limits) {
@@ -139,6 +136,7 @@ impl Replica {
         files::write_if_changed(&instance.standby_signal(), b"")?;
         let limits = instance.raised_limits(&instance.control_data().await?).await?;
         (self.launched_at, self.active_at) = (Some(Instant::now()), Instant::now());
+        self.was_paused = false;
         instance.launch(self.limits.insert(limits)).await?;
         Ok(ServerState::Connecting)
     }

@@ -40,6 +40,11 @@ pub(crate) const SETTINGS_INTERVAL: Duration = Duration::from_secs(1);
 /// The name of the included file.
 pub(crate) const SETTINGS_FILE: &str = "settings.conf";
 
+/// Marks an error after which Hearth's own file has nevertheless been written and reloaded.
+#[derive(Debug, thiserror::Error)]
+#[error("the configuration lacks Hearth's lines")]
+pub(crate) struct OperatorFileError;
+
 /// The role for which the settings are written.
 #[derive(Clone, Copy)]
 pub(crate) enum Role<'a> {
@@ -125,7 +130,8 @@ impl Settings {
         Ok(Settings { port, hba_file, max_wal_size: instance.setting("max_wal_size").await?.parse()? })
     }
 
-    /// Writes the settings for a role, and makes a running server load them if anything has changed.
+    /// Writes the settings for a role, and makes a running server load them if anything has changed. An error in one of the
+    /// operator's files is an [`OperatorFileError`].
     pub(crate) fn apply(&self, instance: &Instance, role: Role<'_>) -> anyhow::Result<()> {
         let path = instance.own_file(SETTINGS_FILE)?;
         let mut has_changed = write_if_changed(&path, self.render(instance, role)?.as_bytes())?;
@@ -135,7 +141,7 @@ impl Settings {
         if has_changed {
             instance.reload();
         }
-        edited.map(drop)
+        edited.map(drop).context(OperatorFileError)
     }
 
     fn render(&self, instance: &Instance, role: Role<'_>) -> anyhow::Result<String> {

@@ -3,7 +3,7 @@
 use crate::Condition;
 use crate::effects::conditions::{ConditionReport, ConditionState};
 use crate::report::view::ReportContext;
-use hearth_api::{Finding, FindingKind, GroupDown, GroupHealth, GroupView, NodeState, RunState, Status};
+use hearth_api::{Finding, FindingKind, GroupDown, GroupHealth, GroupView, NodeState, ReplicaView, RunState, Status};
 use hearth_scheduler::Demand;
 use hearth_types::{GroupId, NodeName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -147,6 +147,8 @@ fn risk_state(status: &Status, findings: &[Finding]) -> Option<ConditionState> {
     }
     let risk = findings.iter().find_map(|finding| match &finding.kind {
         FindingKind::FailoverAtRisk { group, loss, .. } => Some(ConditionState::Holds(loss.describe_for_group(group))),
+        FindingKind::ReplicaOutOfSync { replica: ReplicaView { problem: Some(_), .. }, .. }
+        | FindingKind::SeveralPrimaries { .. } => Some(ConditionState::Holds(finding.kind.to_string())),
         _ => None,
     });
     risk.or_else(|| {
