@@ -1,4 +1,4 @@
-//! A replicated database and its clients. The servers behave as PostgreSQL does, and [`driver`] as `hearth-postgres`.
+//! A replicated database and its clients. The servers behave as PostgreSQL does, and `driver` as `hearth-postgres`.
 //!
 //! A server is a primary while its resource is running in the kernel. A layout has at most one replicated resource.
 
