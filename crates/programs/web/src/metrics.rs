@@ -44,6 +44,7 @@ pub(crate) fn metrics(status: Option<&Status>, is_stopped: bool) -> String {
     write_nodes(&mut page, status);
     write_links(&mut page, status);
     write_groups(&mut page, status);
+    write_replicas(&mut page, status);
     write_real_servers(&mut page, status);
     write_checks(&mut page, status);
     if let Some(counters) = &status.counters {
@@ -157,6 +158,21 @@ fn write_groups(page: &mut MetricsWriter, status: &Status) {
     }
 }
 
+fn write_replicas(page: &mut MetricsWriter, status: &Status) {
+    let copies = || status.replication.iter().flat_map(|view| view.nodes.iter().map(move |copy| (view, copy)));
+    page.gauge("hearth_replica_in_sync", "Whether a node has every acknowledged write of a replicated database.");
+    for (view, copy) in copies() {
+        page.write_flag(&[("resource", &view.resource), ("node", &copy.node)], copy.in_sync);
+    }
+
+    page.gauge("hearth_replica_lag_bytes", "Approximate amount of log that a connected replica has not stored yet.");
+    for (view, copy) in copies() {
+        if let Some(lag) = copy.lag_bytes {
+            page.value(&[("resource", &view.resource), ("node", &copy.node)], lag as f64);
+        }
+    }
+}
+
 fn write_real_servers(page: &mut MetricsWriter, status: &Status) {
     page.gauge("hearth_real_server_up", "Whether a real server receives connections from a virtual server.");
     for virtual_server in status.directors.iter().flat_map(|director| &director.virtual_servers) {
@@ -227,7 +243,7 @@ fn write_counters(page: &mut MetricsWriter, status: &Status, counters: &Counters
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hearth_api::{GroupView, Reply};
+    use hearth_api::{GroupView, ReplicaView, ReplicationView, Reply};
 
     fn status() -> Status {
         let text = include_str!("../../../../tests/cargo/cli/replies/healthy.json");
@@ -256,6 +272,28 @@ mod tests {
             assert!(text.lines().any(|found| found == line), "{line} is not in\n{text}");
         }
         assert!(!text.contains("hearth_link_up"), "a family without samples was written:\n{text}");
+    }
+
+    /// Harm: a disconnected replica shows a lag of zero.
+    #[test]
+    fn only_a_connected_replica_has_a_lag() {
+        let copy = |node: &str, lag_bytes: Option<u64>| ReplicaView {
+            node: node.into(),
+            in_sync: lag_bytes.is_some(),
+            lag_bytes,
+            ..Default::default()
+        };
+        let nodes = vec![copy("b", Some(1 << 20)), copy("c", None)];
+        let replication = vec![ReplicationView { resource: "db".into(), nodes, ..Default::default() }];
+        let text = metrics(Some(&Status { replication, ..status() }), false);
+        assert_eq!(
+            Vec::from_iter(text.lines().filter(|line| line.starts_with("hearth_replica_"))),
+            [
+                "hearth_replica_in_sync{resource=\"db\",node=\"b\"} 1",
+                "hearth_replica_in_sync{resource=\"db\",node=\"c\"} 0",
+                "hearth_replica_lag_bytes{resource=\"db\",node=\"b\"} 1048576",
+            ]
+        );
     }
 
     #[test]
