@@ -215,6 +215,7 @@ impl Executor {
         let is_compatible = old.model.ptr_eq(&state.model)
             && old.maintenance == state.maintenance
             && old.voters == state.voters
+            && self.has_unreported_peer(old) == self.has_unreported_peer(state)
             && old.overrides.duplicates == state.overrides.duplicates
             && !orphans.iter().any(is_new_orphan);
         if !is_compatible {

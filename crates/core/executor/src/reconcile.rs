@@ -364,9 +364,7 @@ impl Executor {
     pub(crate) fn requires_conflict_probe(&self, id: &ResourceId, resource: &LocalResource) -> bool {
         let may_be_in_use = |state: &ClusterState| {
             let decides_alone = state.voters.len() == 1 && state.node_order.len() > 1;
-            decides_alone
-                || state.needs_address_probe.contains(id)
-                || state.node_order.iter().any(|name| *name != self.local && has_never_reported(state, name))
+            decides_alone || state.needs_address_probe.contains(id) || self.has_unreported_peer(state)
         };
         resource.is_address()
             && resource.spec.probe_before_add
@@ -375,6 +373,11 @@ impl Executor {
                 Ownership::Contested | Ownership::Withdrawn => true,
                 Ownership::Acquired | Ownership::Disputed => false,
             }
+    }
+
+    /// Returns true if another configured node has never reported its resources.
+    pub(crate) fn has_unreported_peer(&self, state: &ClusterState) -> bool {
+        state.node_order.iter().any(|name| *name != self.local && has_never_reported(state, name))
     }
 
     /// Records a new operation on the resource, and appends the request to run it.
