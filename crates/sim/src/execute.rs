@@ -174,7 +174,7 @@ impl Simulator {
         }
 
         self.site.hosts[node].disk.is_restored &= event.name != "epoch-began";
-        self.site.hosts[node].has_missed_writes |= event.name == "superseded";
+        self.site.hosts[node].has_missed_writes |= matches!(&*event.name, "superseded" | "split-lost");
         let host = &self.site.hosts[node];
         let logged = crate::host::LoggedEvent { at: self.site.now, incarnation: host.incarnation, event };
         self.observe(&Observation::Event { node, event: &logged.event });

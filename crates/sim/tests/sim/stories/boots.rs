@@ -117,6 +117,14 @@ fn r_mem_12_a_node_that_has_learned_of_a_takeover_starts_no_data_alone_even_with
 }
 
 #[test]
+fn r_mem_12_the_loser_of_a_split_starts_no_data_alone_even_with_consent() {
+    play(&format!(
+        "cluster a b; unfenced_takeover yes; {GROUPS}; begin; split a; run 3s; heal; run 150ms; power-off a; run 8s;
+         expect web on b; expect /srv nowhere; confirm-off b a; run until db on b within 1s"
+    ));
+}
+
+#[test]
 fn r_mem_12_consent_applies_again_once_the_node_has_rejoined() {
     play(&format!(
         "cluster a b; unfenced_takeover yes; {GROUPS}; begin; stop a; run 2s; start a; run 3s; power-off b; run 3s; expect db on a"
