@@ -5,6 +5,8 @@ use crate::apply::SERVER_SCRIPT;
 use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed, ms};
 use hearth_api::{AttributeScope, AttributeView, Status};
 use hearth_lab::{ConfigFiles, Net, now, wait_until};
+use nix::sys::socket::{setsockopt, sockopt::ReceiveTimeout};
+use nix::sys::time::TimeVal;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
@@ -82,15 +84,14 @@ fn the_address_follows_a_required_check() {
 fn serve_role(testbed: &Testbed, node: &str, status: u16) -> Arc<AtomicU16> {
     let listen = || Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 8008))?);
     let listener = testbed.cluster.lab.host(node).unwrap().in_network(listen).unwrap();
-    listener.set_nonblocking(true).unwrap();
+    // The timeout of `accept` lets the thread notice its end.
+    setsockopt(&listener, ReceiveTimeout, &TimeVal::new(1, 0)).unwrap();
     let status = Arc::new(AtomicU16::new(status));
     let shared = Arc::downgrade(&status);
     std::thread::spawn(move || {
-        while let Some(status) = shared.upgrade().map(|status| status.load(Ordering::Relaxed)) {
-            let Ok((mut stream, _)) = listener.accept() else {
-                std::thread::sleep(Duration::from_millis(5));
-                continue;
-            };
+        for stream in listener.incoming() {
+            let Some(status) = shared.upgrade().map(|status| status.load(Ordering::Relaxed)) else { return };
+            let Ok(mut stream) = stream else { continue };
             let _ = stream.read(&mut [0; 1024]);
             let _ = write!(stream, "HTTP/1.1 {status} Role\r\nContent-Length: 0\r\n\r\n");
         }
