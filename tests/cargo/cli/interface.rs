@@ -119,6 +119,20 @@ fn every_documented_json_field_exists() {
     }
 }
 
+/// Harm: a script that follows the manual fails on a cluster that does not use some feature.
+#[test]
+fn a_member_is_always_present_unless_its_row_says_otherwise() {
+    let Reply::Status { status } = serde_json::from_value(load_reply("healthy")).unwrap() else { panic!("no status") };
+    let json = serde_json::to_value(&status).unwrap();
+    let documentation = read_cli_manual();
+    let table = documentation.split("\n## JSON").nth(1).unwrap().split("`hearth timeline --json`").next().unwrap();
+    let rows = table.lines().filter(|row| !row.contains("absent") && !row.contains("omitted"));
+    let names = rows.filter_map(|row| row.strip_prefix("| `")?.split('`').next());
+    let names = Vec::from_iter(names.filter(|name| !name.contains(['.', '['])));
+    assert!(names.len() > 10, "only {names:?} were found");
+    assert_eq!(Vec::from_iter(names.into_iter().filter(|name| json.get(name).is_none())), [""; 0]);
+}
+
 #[test]
 fn json_status_reads_back_as_it_was_sent() {
     let daemon = MockDaemon::start(MockBehavior::Replies(replies("full")));

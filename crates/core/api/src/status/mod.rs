@@ -105,7 +105,7 @@ pub struct Status {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directors: Vec<crate::BalanceView>,
     /// The replicated resources.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub replication: Vec<ReplicationView>,
     /// The faults, and the states that commands have caused, in the order of their importance.
     #[serde(default)]
