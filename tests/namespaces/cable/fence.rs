@@ -261,17 +261,22 @@ case $(cat) in *action=metadata*)
 esac
 "#;
     let mut files = ConfigFiles { haresources: "a 10.77.0.50/24/eth0\n".into(), ..ConfigFiles::default() };
-    files.ha_cf.push_str(FENCE_DEVICE_CONFIG);
+    files.ha_cf.extend(["ping 10.77.0.1\n", FENCE_DEVICE_CONFIG]);
     files.scripts = vec![("fence_lab".into(), agent.into())];
     let mut testbed = Testbed::new_pair(files, crate::testbed::ECHO_PORT).start_all();
 
     let check = testbed.cluster.run_command("b", &["check", "-d", "/mnt/ha.d"]).unwrap().1;
     assert!(check.contains("its timeout is 3000s"), "{check}");
 
-    testbed.cluster.lab.power_off("a").unwrap();
+    for name in ["a", "b"] {
+        testbed.wait_for_status(name, "b has the first turn, because its ping node answers", |status| {
+            status.node_facts("b").any(|fact| fact == (hearth_api::NodeFact::FenceTurn, "first"))
+        });
+    }
+    testbed.cluster.lab.power_off("b").unwrap();
     let mentions_long_timeout =
         |text: &String| text.split(' ').filter_map(|word| word.parse::<u32>().ok()).any(|seconds| seconds > 2900);
-    testbed.wait_for_status("b", "the fencing of a uses the long timeout", |status| {
+    testbed.wait_for_status("a", "the turn of b lasts for the long timeout", |status| {
         status.fencing.iter().flat_map(|fencing| &fencing.in_progress).any(mentions_long_timeout)
     });
 }

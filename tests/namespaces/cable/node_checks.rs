@@ -16,7 +16,13 @@ use std::time::Duration;
 const FAST_CHECK_CONFIG: &str = "monitor 100ms needs\nfall 2\nrise 2\n";
 /// A check that passes unless `/mnt/ha.d/sick` exists on the node.
 const HEALTH_CHECK: &str = "test::!::-e::/mnt/ha.d/sick";
-const HOOK_SCRIPT: &str = "#!/bin/sh\necho \"$*\" >>/mnt/ha.d/calls\n[ ! -e /mnt/ha.d/broken ] || { rm /mnt/ha.d/broken; echo 'no such table' >&2; exit 3; }\n";
+/// A hook that fails once after `broken` was created. It logs its call last, so that the flag can affect only later calls.
+const HOOK_SCRIPT: &str = r#"#!/bin/sh
+code=0
+[ ! -e /mnt/ha.d/broken ] || { rm /mnt/ha.d/broken; echo 'no such table' >&2; code=3; }
+echo "$*" >>/mnt/ha.d/calls
+exit $code
+"#;
 
 pub fn new_pair(line: &str, ha_cf: &str) -> Testbed {
     let shipped = ["IProute", "IPrule", "IPsrcaddr", "shellfuncs"].map(|name| {
@@ -369,8 +375,7 @@ fn hooks_receive_every_change_in_order() {
     await_calls(&testbed, "a", "BACKUP MASTER FAULT");
     set_flag(&testbed, "a", "broken", true);
     set_flag(&testbed, "a", "sick", false);
-    await_calls(&testbed, "a", "BACKUP MASTER FAULT BACKUP");
-    // The call has failed, and is repeated.
+    // The first call fails, and is repeated.
     await_calls(&testbed, "a", "BACKUP MASTER FAULT BACKUP BACKUP");
 
     testbed.run_command("b", &["stop"]);
