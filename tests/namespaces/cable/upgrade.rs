@@ -2,7 +2,7 @@
 
 use crate::testbed::{DEADTIME, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault};
 use hearth_lab::now;
-use hearth_wire::NEWEST_VERSION;
+use hearth_types::BASELINE_WIRE_VERSION;
 
 #[test]
 #[ignore = "needs root: ./run test"]
@@ -11,7 +11,7 @@ fn rolling_upgrade_causes_no_outage() {
         "40 both daemons replaced under a pinned version, one after the other",
         MAX_GAP_WITHOUT_OUTAGE,
         || {
-            let testbed = Testbed::start_with_address(&format!("wire_version {NEWEST_VERSION}\n"));
+            let testbed = Testbed::start_with_address(&format!("wire_version {BASELINE_WIRE_VERSION}\n"));
             let from = now();
             for (name, peer) in [("b", "a"), ("a", "b")] {
                 let applied = testbed.cluster.status(peer).unwrap().applied;
@@ -19,7 +19,7 @@ fn rolling_upgrade_causes_no_outage() {
                 testbed.cluster.lab.kill_daemon(name, false).unwrap();
                 testbed.wait_for_status(peer, "the new daemon has joined", |status| status.applied > applied);
                 testbed.wait_until_settled("a");
-                assert_eq!(testbed.cluster.status(name).unwrap().protocol_version, Some(NEWEST_VERSION));
+                assert_eq!(testbed.cluster.status(name).unwrap().protocol_version, Some(BASELINE_WIRE_VERSION));
             }
 
             let to = testbed.observe_for(2 * DEADTIME);
