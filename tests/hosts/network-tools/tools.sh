@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# One function for each tool. docs/how-to/network-tools.md lists the same commands.
+# One function for each tool. docs/how-to/network-tools.md summarises the results.
 
 test_networkmanager() {
     local name number
