@@ -14,6 +14,7 @@ from pages import Command, Manual, Wrong
 from postgresql import scene_postgresql
 
 BOTH = ("web1", "web2")
+SECOND_SERVICE = "Add a second service"
 PATCH = "Patch and reboot the nodes"
 REPLACE = "Replace a dead node"
 ADDRESS = "Change a node's address"
@@ -84,7 +85,8 @@ def scene_pair(network: Network, manual: Manual) -> None:
     network["web1"].power_on()
     network.play(manual.guide, "Prove the failover", 3)
     network.expect_served("the move back", "web2", "web1")
-    network.play(manual.guide, "Daily work", 1)
+    network.type("web1", "hearth owns shop")
+    network.type("web2", "hearth owns shop || echo $?", "1")
 
     network.type("web1", "systemctl kill --signal=STOP nginx")
     expect_mail(network, "resource-failed")
@@ -174,15 +176,47 @@ def scene_patch_goes_wrong(network: Network, manual: Manual) -> None:
     fail_over(network, "web2", "web1")
 
 
+def nginx_workers(network: Network, name: str) -> str:
+    """Returns the process ids of the workers, which a reload replaces."""
+    return network[name].type("pgrep -P $(cat /run/nginx.pid)").stdout
+
+
+def scene_reload(network: Network, manual: Manual) -> None:
+    master, workers = network["web1"].type("cat /run/nginx.pid").stdout, nginx_workers(network, "web1")
+    network.play(manual.guide, "Reload the service", 1)
+    network.type("web1", "nginx -T", "client_max_body_size 20m;")
+    expect("nginx is reloaded", lambda: nginx_workers(network, "web1") != workers)
+    network.type("web1", "cat /run/nginx.pid", master)
+    network.expect_served("the reload", "web1")
+    expect_no_mail(network)
+    fail_over(network, "web1", "web2")
+
+
+def scene_second_service(network: Network, manual: Manual) -> None:
+    is_active = "systemctl --quiet is-active memcached"
+    drop_ins = "/etc/systemd/system/memcached.service.d"
+    for name in BOTH:
+        # These hosts have no /dev/ptmx, without which systemd cannot give a unit its own /dev.
+        network.type(name, f"mkdir {drop_ins}; printf '[Service]\\nPrivateDevices=no\\n' >{drop_ins}/rig.conf")
+    network.play(manual.guide, SECOND_SERVICE, 1, on=BOTH)
+    network.play(manual.guide, SECOND_SERVICE, 2)
+    network.type("web1", is_active)
+    network.type("web2", f"! {is_active}")
+    network.expect_served("the second service", "web1")
+    expect_no_mail(network)
+    fail_over(network, "web1", "web2")
+    network.type("web2", is_active)
+
+
 def scene_certificate(network: Network, manual: Manual) -> None:
-    network.play(manual.procedures, "Renew a certificate", 1, on=("web2",))
+    network.play(manual.guide, "Renew a certificate", 1, on=("web2",))
     network.type("web2", "mkdir live; echo new >1.pem; ln -s ../1.pem live/fullchain.pem; ln -s ../1.pem live/privkey.pem")
-    workers = network["web1"].type("pgrep -P $(cat /run/nginx.pid)").stdout
+    workers = nginx_workers(network, "web1")
     hook = "RENEWED_LINEAGE=live /etc/letsencrypt/renewal-hooks/deploy/hearth"
     network.type("web2", hook)
     for name in BOTH:
         network.type(name, "cat /etc/nginx/tls/*.pem", "new", "new")
-    expect("nginx is reloaded", lambda: network["web1"].type("pgrep -P $(cat /run/nginx.pid)").stdout != workers)
+    expect("nginx is reloaded", lambda: nginx_workers(network, "web1") != workers)
     network.type("web2", "! systemctl --quiet is-active nginx")
     network.expect_served("the renewal", "web1")
     network.expect_healthy(*BOTH)
@@ -331,7 +365,9 @@ SCENES: dict[str, Callable[[Network, Manual], None]] = {
     "tests": scene_tests,
     "patch": scene_patch,
     "patch-goes-wrong": scene_patch_goes_wrong,
+    "reload": scene_reload,
     "certificate": scene_certificate,
+    "second-service": scene_second_service,
     "unattended": scene_unattended,
     "replace": scene_replace,
     "address": scene_address,
