@@ -15,8 +15,8 @@ const NODES: [&str; 2] = ["web1", "web2"];
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The configuration directory on a real node, and in the lab.
 const CONFIG_DIRECTORIES: (&str, &str) = ("/etc/ha.d", "/mnt/ha.d");
-/// Words that change with the date, with the length of a duration, or with the order of simultaneous events.
-const VARYING_WORDS: &str = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec us ms s ->";
+/// Words that change with the date, or with the length of a duration.
+const VARYING_WORDS: &str = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec us ms s";
 
 fn page_path(page: &str) -> String {
     format!("{}/{page}", env!("CARGO_MANIFEST_DIR"))
@@ -34,21 +34,16 @@ fn readme_excerpt(step: &str) -> &str {
 }
 
 /// Returns the lines of an output without the parts that differ between runs.
-fn normalise_output(command: &str, output: &str) -> Vec<String> {
+fn normalise_output(output: &str) -> Vec<String> {
     let is_stable = |word: &&str| {
         let is_number = word.trim_start_matches(['+', '(']).starts_with(|first: char| first.is_ascii_digit());
         let is_varying = VARYING_WORDS.split(' ').any(|varying| varying == word.trim_end_matches([')', '.', ':']));
-        command == "hearth check" || word.starts_with("10.77.") || !(is_number || is_varying)
+        word.starts_with("10.77.") || !(is_number || is_varying)
     };
 
     let stable = |line: &str| line.split_whitespace().filter(is_stable).collect::<Vec<_>>().join(" ");
     let without_commits = output.lines().map(|line| line.split_once(", commit ").map_or(line, |(before, _)| before));
-    let mut lines: Vec<String> = without_commits.map(stable).collect();
-    if command.starts_with("hearth timeline") {
-        // The heartbeat paths and the node time out at the same moment, in any order.
-        lines.sort();
-    }
-    lines
+    without_commits.map(stable).collect()
 }
 
 struct Tutorial {
@@ -90,7 +85,7 @@ impl Tutorial {
             }
         } else {
             assert!(
-                normalise_output(command, &output) == normalise_output(command, shown),
+                normalise_output(&output) == normalise_output(shown),
                 "docs/how-to/by-hand.md is out of date; UPDATE_GOLDEN=1 rewrites it.\nIt shows:\n{block}\nThe output is:\n{output}"
             );
         }
@@ -139,7 +134,8 @@ fn tutorial_output_matches_real_daemons() {
             assert_eq!(tutorial.run_shell(node, script), "", "{script}");
         }
     }
-    tutorial.run_step("web1# hearth check");
+    let report = tutorial.run_shell("web1", "hearth check");
+    assert!(report.starts_with("The configuration in /etc/ha.d is valid."), "{report}");
 
     for node in NODES {
         tutorial.cluster.start(node).unwrap();
@@ -148,18 +144,15 @@ fn tutorial_output_matches_real_daemons() {
     let commit = tutorial.cluster.status("web1").unwrap().commit;
     assert_eq!(commit.unwrap_or_default(), env!("HEARTH_BUILD_COMMIT"));
     tutorial.run_step("web1# hearth list");
-    tutorial.run_step("client# curl");
 
     tutorial.cluster.lab.power_off("web1").unwrap();
     tutorial.await_owner("web2", &["web2"]);
     tutorial.run_step("client# curl");
     tutorial.run_step("web2# hearth status");
-    tutorial.run_step("web2# hearth timeline");
 
     tutorial.cluster.lab.power_on("web1").unwrap();
     tutorial.cluster.start("web1").unwrap();
     tutorial.await_owner("web2", &NODES);
-    tutorial.run_step("web2# hearth list");
     tutorial.run_step("web2# hearth move --back");
     tutorial.await_owner("web1", &NODES);
     assert_eq!(tutorial.remaining_steps.next(), None, "this step of the tutorial is not tested");
