@@ -225,16 +225,20 @@ fn the_digest_of_released_forms_does_not_change() {
 fn the_manual_lists_every_parameter_as_the_code_handles_it() {
     let manual = include_str!("../../../../../docs/reference/native-agents.md");
     for agent in REPLACED_AGENTS {
-        let mut table = format!("### {}\n\n| parameter | handling | details |\n| --- | --- | --- |\n", agent.name);
-        for parameter in agent.parameters {
-            let handling = match parameter.handling {
-                Handling::Identity | Handling::Policy => "obeyed",
-                Handling::Switch => "real agent if on",
-                Handling::RealAgent => "real agent",
-                Handling::Ignored => "warning",
-            };
-            table += &format!("| `{}` | {handling} | {} |\n", parameter.name, parameter.detail).replace("  |", " |");
+        let mut section = format!("### {}\n\n", agent.name);
+        for (title, handlings) in [
+            ("Obeyed", &[Handling::Identity, Handling::Policy][..]),
+            ("Real agent", &[Handling::RealAgent]),
+            ("Real agent if on", &[Handling::Switch]),
+            ("No effect", &[Handling::Ignored]),
+        ] {
+            let parameters = agent.parameters.iter().filter(|parameter| handlings.contains(&parameter.handling));
+            let names: Vec<String> = parameters.map(|parameter| format!("`{}`", parameter.name)).collect();
+            if !names.is_empty() {
+                section += &format!("* {title}: {}.\n", names.join(", "));
+            }
         }
-        assert!(manual.contains(&format!("{table}\n")), "docs/reference/native-agents.md should contain:\n{table}");
+        section.push('\n');
+        assert!(manual.contains(&section), "docs/reference/native-agents.md should contain:\n{section}");
     }
 }

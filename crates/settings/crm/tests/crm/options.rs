@@ -8,15 +8,34 @@ use std::time::Duration;
 
 const REFERENCE_HEADING: &str = "# crm options\n";
 const REFERENCE_INTRODUCTION: &str = "
-* An **obeyed** option takes effect.
-* A **harmless** option has no effect, and `hearth check` prints a note.
-* An **ignored** option has no effect although it would have one in Pacemaker, and `hearth check` prints a warning.
-* A **refused** option is named with a remedy. hearthd warns and starts without it, but `hearth configure` and
-  `hearth reload` accept no change of the file until it is removed. A refused option of a fence device is an error.
+`hearth check` explains each option of your file that is not obeyed.
 
-Other meta attributes and operation attributes are passed to the agent, unless they look like a misspelling. Bundles,
-tickets and ACLs are refused together with their options. This page is generated from the option table.
+* An **obeyed** option works as in Pacemaker, unless this page or [crm syntax](crm.md) describes it.
+* A **harmless** option has no effect, and causes a note. This includes `stonith-enabled` and `no-quorum-policy`,
+  because [`ha.cf`](configuration.md#failover) decides on fencing and quorum.
+* An **ignored** option has no effect although it would have one in Pacemaker, and causes a warning.
+* A **refused** option causes a warning at startup, and blocks changes of the file until you remove it. On a fence
+  device it is an error.
+
+A name without a value stands for all values that are not listed separately. Other meta attributes and operation
+attributes are passed to the agent, unless they look like a misspelling. This page is generated from the option table.
 ";
+
+/// The obeyed options whose effect the page describes, because Pacemaker lacks them or treats them differently. The page
+/// also describes every obeyed option of a fence device, because those are used without crm syntax too.
+const DESCRIBED_OPTIONS: &[&str] = &[
+    "stateless",
+    "data",
+    "maintenance-mode",
+    "stop-all-resources",
+    "stonith-action",
+    "stonith-timeout",
+    "priority-fencing-delay",
+    "node-health-green",
+    "node-health-yellow",
+    "node-health-red",
+    "standby",
+];
 
 fn context_title(context: OptionContext) -> &'static str {
     match context {
@@ -38,40 +57,51 @@ fn context_title(context: OptionContext) -> &'static str {
     }
 }
 
-fn render_reference() -> String {
-    let code = |keywords: &[&str]| keywords.iter().map(|keyword| format!("`{keyword}`")).collect::<Vec<_>>().join(", ");
+/// Returns the row's options in Markdown, each with its values if the row applies only to some.
+fn format_options(row: &OptionRow) -> Vec<String> {
+    let values = match row.values {
+        OptionValues::Is(value) => format!("={value}"),
+        OptionValues::Zero => "=0".into(),
+        OptionValues::Keywords(keywords) => format!("={}", keywords.join("|")),
+        _ => String::new(),
+    };
+    row.names.iter().map(|name| format!("`{name}{values}`")).collect()
+}
 
+/// Returns the row's effect if the page describes it.
+fn described_effect(row: &OptionRow) -> Option<&'static str> {
+    let OptionSupport::Obeyed { effect } = row.support else { return None };
+    let is_fence_option = matches!(row.context, OptionContext::Fence | OptionContext::FenceMeta);
+    (is_fence_option || DESCRIBED_OPTIONS.contains(&row.names[0])).then_some(effect)
+}
+
+fn support_title(row: &OptionRow) -> &'static str {
+    match row.support {
+        OptionSupport::Obeyed { .. } => "Obeyed",
+        OptionSupport::Harmless { .. } => "Harmless",
+        OptionSupport::Ignored { .. } => "Ignored",
+        OptionSupport::Refused { .. } => "Refused",
+    }
+}
+
+fn render_reference() -> String {
     let mut rows: Vec<&OptionRow> = option_rows().collect();
     rows.sort_by_key(|row| row.context);
     let mut text = format!("{REFERENCE_HEADING}{REFERENCE_INTRODUCTION}");
 
     for rows in rows.chunk_by(|a, b| a.context == b.context) {
-        write!(text, "\n## {}\n\n| option | value | support |\n| --- | --- | --- |\n", context_title(rows[0].context))
-            .unwrap();
-        for (index, row) in rows.iter().enumerate() {
-            let value = match row.values {
-                OptionValues::Any | OptionValues::Count | OptionValues::Time
-                    if rows[..index].iter().any(|earlier| earlier.names == row.names) =>
-                {
-                    "other".into()
-                }
-                OptionValues::Any => "any".into(),
-                OptionValues::Boolean => "boolean".into(),
-                OptionValues::Is(value) => format!("`{value}`"),
-                OptionValues::Count => "count".into(),
-                OptionValues::Number => "score".into(),
-                OptionValues::Time => "duration".into(),
-                OptionValues::Zero => "`0`".into(),
-                OptionValues::Keywords(keywords) => code(keywords),
-            };
-
-            let support = match row.support {
-                OptionSupport::Obeyed { effect } => format!("obeyed: {effect}"),
-                OptionSupport::Harmless { note } => format!("harmless: {note}"),
-                OptionSupport::Ignored { note } => format!("ignored: {note}"),
-                OptionSupport::Refused { remedy } => format!("refused: {remedy}"),
-            };
-            writeln!(text, "| {} | {value} | {support} |", code(row.names)).unwrap();
+        write!(text, "\n## {}\n\n", context_title(rows[0].context)).unwrap();
+        for row in rows {
+            if let Some(effect) = described_effect(row) {
+                writeln!(text, "* {} (obeyed): {effect}.", format_options(row).join(", ")).unwrap();
+            }
+        }
+        for support in ["Obeyed", "Harmless", "Ignored", "Refused"] {
+            let listed = rows.iter().filter(|row| support_title(row) == support && described_effect(row).is_none());
+            let options: Vec<String> = listed.flat_map(|row| format_options(row)).collect();
+            if !options.is_empty() {
+                writeln!(text, "* {support}: {}.", options.join(", ")).unwrap();
+            }
         }
     }
     text
