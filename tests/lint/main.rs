@@ -6,6 +6,7 @@ mod events;
 mod gate;
 mod licences;
 mod model;
+mod rules;
 mod source;
 mod tidy;
 

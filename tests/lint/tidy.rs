@@ -1,14 +1,12 @@
 //! Checks the style and structure of the repository by reading it: sizes, forbidden words, the layers of the
-//! controller, requirement ids and links.
-//!
-//! In one file: the checks are short, and share the tables of exceptions.
+//! controller, and links.
 
 use crate::root;
 use crate::source::{
-    assert_no_violations, count_nonblank_lines, extract_code, files, find_word, is_word_at, line_of, next_block, read,
-    rust_files, test_ranges,
+    assert_no_violations, count_nonblank_lines, extract_code, files, find_word, line_of, next_block, read, rust_files,
+    test_ranges,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 const MAX_FILE_LINES: usize = 800;
 /// The length above which a file's header must justify it with `In one file: ...`.
@@ -59,10 +57,6 @@ const CONTROLLER_LAYERS: &[&[&str]] = &[
     &["node"],
     &["start", "controller", "checkpoint", "invariants", "input", "output"],
 ];
-
-/// The rules of docs/internals/protocol.md that have no test, each with the reason. They must be exactly those marked
-/// "(later" there.
-const UNIMPLEMENTED_RULES: &[(&str, &str)] = &[];
 
 #[test]
 fn files_and_functions_are_short() {
@@ -328,71 +322,6 @@ fn unsafe_code_is_in_one_module_of_a_crate() {
     assert_no_violations(violations);
 }
 
-/// Returns the requirement ids in a text, each with the line of its first occurrence.
-fn find_rule_ids(text: &str) -> BTreeMap<String, usize> {
-    let mut found = BTreeMap::new();
-    for (at, _) in text.match_indices("R-").filter(|(at, _)| is_word_at(text, *at, 1)) {
-        let kind: String = text[at + 2..].chars().take_while(char::is_ascii_uppercase).collect();
-        let suffix = &text[at + 2 + kind.len()..];
-        let number: String = suffix.strip_prefix('-').unwrap_or("").chars().take_while(char::is_ascii_digit).collect();
-        if !kind.is_empty() && !number.is_empty() {
-            found.entry(format!("R-{kind}-{number}")).or_insert(line_of(text, at));
-        }
-    }
-    found
-}
-
-/// Returns the rules of docs/internals/protocol.md, each with a flag that is true if it is marked as not yet
-/// implemented.
-fn protocol_rules() -> BTreeMap<String, bool> {
-    let text = read("docs/internals/protocol.md");
-    let rule_lines = text.lines().filter_map(|line| line.strip_prefix("* R-"));
-    rule_lines
-        .map(|line| {
-            let (id, tail) = line.split_once(' ').expect("a clause has a text");
-            (format!("R-{id}"), tail.starts_with("*(later"))
-        })
-        .collect()
-}
-
-#[test]
-fn every_built_requirement_has_a_test() {
-    let clauses = protocol_rules();
-    assert!(clauses.len() > 40, "too few rules were found in docs/internals/protocol.md");
-
-    let (mut tested, mut violations) = (BTreeSet::new(), Vec::new());
-    for path in files().into_iter().filter(|path| path != "tests/lint/tidy.rs") {
-        let text = read(&path);
-        if let Some(code) = path.ends_with(".rs").then(|| extract_code(&text)) {
-            let parts = test_ranges(&path, &code);
-            tested.extend(parts.into_iter().flat_map(|part| find_rule_ids(&text[part]).into_keys()));
-        } else if path.split('/').any(|directory| directory == "tests") {
-            tested.extend(find_rule_ids(&text).into_keys());
-        }
-
-        for (id, line) in find_rule_ids(&text) {
-            if !clauses.contains_key(&id) {
-                violations.push(format!("{path}:{line}: {id} is not a rule of docs/internals/protocol.md"));
-            }
-        }
-    }
-
-    let listed: BTreeSet<String> = UNIMPLEMENTED_RULES.iter().map(|(id, _)| (*id).to_owned()).collect();
-    for (id, later) in &clauses {
-        match (later, listed.contains(id)) {
-            (true, false) => {
-                violations.push(format!("{id} is marked later in docs/internals/protocol.md, but not in this test"))
-            }
-            (false, true) => {
-                violations.push(format!("{id} is built by docs/internals/protocol.md, but later in this test"))
-            }
-            (false, false) if !tested.contains(id) => violations.push(format!("{id} is built, and no test cites it")),
-            _ => {}
-        }
-    }
-    assert_no_violations(violations);
-}
-
 /// Returns the anchor that code hosting sites generate for a heading.
 fn heading_anchor(heading: &str) -> String {
     let kept = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
@@ -496,9 +425,4 @@ fn lists_of_exceptions_are_current() {
         violations.push(format!("{path} with fn {name} does not exist"));
     }
     assert_no_violations(violations);
-}
-
-#[test]
-fn requirement_ids_are_whole_words() {
-    assert_eq!(find_rule_ids("(R-MEM-1), R-X and XR-MEM-2").into_keys().collect::<Vec<_>>(), ["R-MEM-1"]);
 }

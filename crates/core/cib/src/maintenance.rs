@@ -1,4 +1,8 @@
 //! Maintenance mode, in which Hearth does not start, stop or move the affected resources until an operator ends it.
+//!
+//! Rule R-TAKE-10: A group in maintenance is not monitored either, and is not assigned to another node, because a
+//! resource that an operator starts by hand would run twice. A node whose lease ends still stops it. The groups of a
+//! lost node in maintenance fail over. While the whole cluster is in maintenance, only an operator fences a node.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

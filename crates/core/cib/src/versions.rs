@@ -1,4 +1,8 @@
-//! The history of the configuration (R-JOIN-6). The files themselves are not in the cluster state, since they hold passwords.
+//! The history of the configuration.
+//!
+//! Rule R-JOIN-6: The cluster state lists the versions, and each member installs the latest one, which it fetches from
+//! a peer if necessary. The files hold passwords, which even a hash would expose to guessing, so they appear in no log
+//! entry and no recording. A version never overwrites newer resource definitions.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,4 +1,8 @@
-//! Decides on the DC whether a configuration change is kept or reverted (R-JOIN-7).
+//! Decides on the DC whether a configuration change is kept or reverted.
+//!
+//! Rule R-JOIN-7: A change is kept when the groups that were running are running again. It is reverted if one of them
+//! fails to start, stays down, or is blocked while all previous owners are still members. A revert is a new change,
+//! which is not verified. A newer change replaces the verification, and inherits its fallback and its groups.
 
 use crate::admin::versions::VersionInstaller;
 use crate::cluster::Cluster;

@@ -1,4 +1,8 @@
 //! Responds to the failure of a check resource: restarts the services before it in its group, and notices when that has not helped.
+//!
+//! Rule R-TAKE-23: If a check that is known to pass quickly does not pass soon after a restart, its node ranks below
+//! every ready backup node. The first start on a node is no restart, so a fault that all nodes share causes one such
+//! move.
 
 use alloc::vec::Vec;
 use core::time::Duration;

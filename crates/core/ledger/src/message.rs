@@ -1,4 +1,7 @@
 //! The messages that log replicas exchange over the ordered channel between two incarnations.
+//!
+//! Rule R-LEDGER-7: Before a message reaches omnipaxos, the node checks its epoch, its sender, its receiver and their
+//! positions among the voters. omnipaxos indexes by position, and would accept messages of another configuration.
 
 use crate::founding::FoundingMessage;
 use crate::storage::LogItem;

@@ -1,4 +1,7 @@
-//! The state of one heartbeat path to one peer, which is evaluated independently of the others (R-MEM-4).
+//! The state of one heartbeat path to one peer.
+//!
+//! Rule R-MEM-4: Each path is evaluated separately. It is up after three consecutive packets, and down after `deadtime`
+//! without one.
 
 use core::time::Duration;
 use hearth_types::Timestamp;

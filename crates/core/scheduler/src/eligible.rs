@@ -1,7 +1,10 @@
-//! The eligibility rule, which sorts the nodes that can run a group into tiers (R-TAKE-15).
+//! The eligibility rule, which sorts the nodes that can run a group into tiers.
 //!
 //! A better tier outweighs every score. The rule is the same for a group of haresources, a resource of resources.crm
 //! and a promoted role. Nodes that cannot run the group at all have an [`Obstacle`](crate::obstacle_search::Obstacle) instead.
+//!
+//! Rule R-TAKE-15: Health outranks history, in the order of the fields of `NodeTier`. The DC ends a requested placement
+//! when a check begins to fail on its node, except in maintenance.
 
 use crate::LiveView;
 use crate::obstacle_search::check_results;

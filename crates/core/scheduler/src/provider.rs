@@ -1,5 +1,8 @@
 //! Reads the nodes' reports on the providers that assign virtual IPs (`assigned::`), as far as these reports affect the
-//! placement (R-TAKE-19).
+//! placement.
+//!
+//! Rule R-TAKE-19: A node is used only as a last resort if its queries fail, or if the address was overdue there. While
+//! an online owner is overdue, the same applies to each backup node until one of its queries has succeeded.
 
 use crate::LiveView;
 use alloc::format;

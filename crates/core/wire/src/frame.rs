@@ -1,8 +1,15 @@
-//! Packet framing and authentication (R-WIRE-1).
+//! Packet framing and authentication.
 //!
-//! A packet consists of the magic number, the wire version, the key index, the path number, a checksum of the cluster
-//! name, the payload and a tag. An encrypted payload is preceded by a checksum of the sender's name. With a method that only
-//! signs, the data of a segment is encrypted inside the payload, so that a node that cannot decrypt it can still ignore it.
+//! Rule R-WIRE-1: A packet consists of the magic number, the wire version, the key index, the path number, the CRC-32
+//! of the cluster name, the payload and a tag. A packet that fails authentication is dropped and counted, and changes
+//! no state.
+//!
+//! Rule R-WIRE-2: The tag covers the cluster name and all preceding bytes. An encrypted payload is preceded by a
+//! checksum of the sender's name. With a method that only signs, the data of a segment is encrypted with AES-SIV inside
+//! the payload, so that a node that cannot decrypt it can still ignore it. A channel sends no data until the receiver's
+//! segments have shown whether it can decrypt.
+//!
+//! Rule R-WIRE-5: Clusters with different names ignore and report each other's packets, even if they share a key.
 
 use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;

@@ -1,4 +1,11 @@
 //! Timing arithmetic: the budgets that the configuration checks enforce and that `hearth check` prints.
+//!
+//! Rule R-LEASE-10: A lease must outlast two keepalive intervals and an allowance for round trips and scheduling.
+//! Settings that cannot be met together are rejected.
+//!
+//! With deadtime D and lease L, a virtual IP is down for about D if its owner fails, and for D + 1.05 L if the owner only
+//! receives no heartbeats. If an owner without an address gate freezes, it is down for L, the address lifetime and 1 s.
+//! A restart of the daemon costs nothing if it takes less than 7/8 L minus the interval between two renewals of the gate.
 
 use crate::{ClusterConfig, Config, HeartbeatPath, Timing};
 use core::time::Duration;

@@ -1,4 +1,8 @@
-//! Announces virtual IPs by gratuitous ARP (request and reply) or unsolicited neighbour advertisement (R-TAKE-7).
+//! Announces virtual IPs by gratuitous ARP (request and reply) or unsolicited neighbour advertisement.
+//!
+//! Rule R-TAKE-7: An address is announced after its start, when a split heals, when its link comes up or changes its
+//! MAC address or active port, and periodically. If another program removes the address or a route, the node restores
+//! it without a stop, and reports that.
 
 use super::interface_cache::InterfaceCache;
 use super::netlink::Netlink;

@@ -1,4 +1,7 @@
-//! `hearth stop --all` (R-LEAVE-3): all nodes shut down at once, and none exits before every resource has stopped.
+//! `hearth stop --all`, which shuts all nodes down at once.
+//!
+//! Rule R-LEAVE-3: No resource moves, and a node exits only when all others have stopped their resources or are
+//! unreachable. Without its vote, they could lose their leases in the middle of a stop.
 
 use crate::agreement::message::PeerMessage;
 use crate::agreement::{Agreement, RETRY_INTERVAL};

@@ -1,5 +1,8 @@
-//! Remembers the node for which a group that holds data is waiting. When that node returns, it has the newest data, and a start
-//! on any other node would discard the writes that were not replicated (R-TAKE-21).
+//! Remembers the node for which a group that holds data is waiting.
+//!
+//! Rule R-TAKE-21: When that node returns, the group starts there. It has the newest data, and a start on any other
+//! node would discard the writes that were not replicated. After both nodes of a pair have stopped cleanly, data other
+//! than a file system returns to the node that stopped last.
 
 use crate::cluster::Cluster;
 use hearth_cib::{ClusterState, Entry, PlacementKind};

@@ -1,4 +1,7 @@
-//! Tracks which nodes have a virtual IP that Hearth did not add (R-TAKE-13).
+//! Tracks which nodes have a virtual IP that Hearth did not add.
+//!
+//! Rule R-TAKE-13: A node reports such addresses to every peer, before it finishes its probes and after each change.
+//! While it is alive, they are not assigned or started anywhere, but a node that is already serving one keeps it.
 
 use crate::cluster::Cluster;
 use hearth_scheduler::ForeignAddress;

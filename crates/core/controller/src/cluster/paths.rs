@@ -1,5 +1,8 @@
-//! Selects the heartbeat paths that lead to a peer, and estimates their speed. Serial lines and shared disks carry
-//! little traffic while a network path works (R-WIRE-8).
+//! Selects the heartbeat paths that lead to a peer, and estimates their speed.
+//!
+//! Rule R-WIRE-8: Heartbeats have priority on a serial line, and all other traffic is paced to its speed. While a
+//! network path works, the line carries only heartbeats and retransmissions. A shared disk is treated like a serial
+//! line.
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;

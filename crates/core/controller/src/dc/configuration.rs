@@ -1,5 +1,8 @@
-//! Puts the DC's configuration into the cluster state: at the first start, and when all nodes have the same new files
-//! (R-JOIN-4).
+//! Puts the DC's configuration into the cluster state: at the first start, and when all nodes have the same new files.
+//!
+//! Rule R-JOIN-4: The cluster state defines the resources, so an outdated file on one node changes nothing. Changed
+//! files take effect when all nodes report the same digest, or through `hearth reload`. The agreed node list changes
+//! only by equal digests, and only while all listed nodes are running.
 
 use super::Dc;
 use crate::Severity;

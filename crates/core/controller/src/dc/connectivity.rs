@@ -1,4 +1,8 @@
-//! Records in the cluster state which addresses each node can serve, and how many ping nodes it reaches (R-MEM-9).
+//! Records in the cluster state which addresses each node can serve, and how many ping nodes it reaches.
+//!
+//! Rule R-MEM-9: A group moves if its owner has reached fewer ping nodes than another possible node for the duration of
+//! a lease. A ping node that is a cluster node is ignored, because it stops responding exactly when that node fails. So
+//! is a virtual IP, which all nodes except its owner reach.
 
 use crate::cluster::Cluster;
 use crate::cluster::address_names::expand_address_list;

@@ -1,5 +1,7 @@
-//! Watches the drains in progress. A drain is undone if a group cannot start elsewhere, and `hearth node online` takes a group
-//! back whose start hangs (R-TAKE-22).
+//! Watches the drains in progress.
+//!
+//! Rule R-TAKE-22: A drain that was not forced is undone if a group cannot start elsewhere, and `hearth node online`
+//! takes a group back whose start hangs.
 
 use crate::Severity;
 use crate::cluster::Cluster;

@@ -1,4 +1,7 @@
-//! Checks periodically that the fence devices work (R-PAIR-4).
+//! Checks periodically that the fence devices work.
+//!
+//! Rule R-PAIR-4: `hearth check` states which faults the configured permits do not protect against, and so does the
+//! status if data can be lost. Both report since when a fence device has been failing.
 
 use crate::alerts::alert_locally;
 use crate::cluster::Cluster;

@@ -1,4 +1,7 @@
 //! Operator commands for unreachable nodes: `hearth fence`, `hearth fence test` and `hearth node confirm-off`.
+//!
+//! Rule R-PAIR-5: To test a device, an operator may fence a live member that runs nothing. The drill is cancelled if a
+//! resource is assigned to that node, because it would then interrupt the service.
 
 use crate::Severity;
 use crate::agreement::Agreement;

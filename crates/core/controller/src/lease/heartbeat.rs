@@ -1,4 +1,7 @@
 //! Builds and schedules this node's heartbeats.
+//!
+//! Rule R-MEM-1: Every `keepalive`, a node sends a heartbeat on every path. `Heartbeat` in `hearth_wire` defines its
+//! fields. A heartbeat may be sent early, but never late, and may request an immediate response.
 
 use crate::agreement::Agreement;
 use crate::agreement::channels::EXTRA_HEARTBEAT_GAP;

@@ -1,4 +1,8 @@
-//! Keeps heartbeats flowing during a slow decision: the driver resends the last one under the next number (R-MEM-10).
+//! Keeps heartbeats flowing during a slow decision.
+//!
+//! Rule R-MEM-10: The driver resends the last heartbeat under the next number, for at most one lease. A repetition
+//! neither renews the address gate nor pings the watchdog. A busy node is thus not declared dead, and a hung one falls
+//! silent.
 //!
 //! To a peer, a repeated heartbeat looks like one that was created together with the original and was delayed on the
 //! network. The protocol tolerates delays, so no other rule needs to account for repetitions.

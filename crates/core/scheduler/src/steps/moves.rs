@@ -1,4 +1,8 @@
 //! Plans the log entries that start, keep, move or stop a group, so that it ends up on its target node.
+//!
+//! Rule R-TAKE-5: In a planned move, the new owner starts the group as soon as the old owner has confirmed the stop.
+//! Independent groups move in parallel. The DC keeps a placement while its moves are in progress, unless a fact changes
+//! the result.
 
 use super::{NodeChoice, Planner, StepError, conditions, wait_reason};
 use crate::Cause;

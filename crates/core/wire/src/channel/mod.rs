@@ -1,4 +1,7 @@
-//! An ordered, bounded channel between two incarnations, with retransmission and fragmentation (R-LEDGER-8).
+//! An ordered, bounded channel between two incarnations, with retransmission and fragmentation.
+//!
+//! Rule R-LEDGER-8: Log messages travel over such a channel, with lower priority than heartbeats. A channel can be
+//! reset, so the replicated log must recover from the loss of any message.
 //!
 //! Each side numbers its own sessions in increasing order. Data is sent and accepted only under a pair of sessions (the
 //! sender's and the receiver's) that both sides have confirmed to each other. A side that resets moves to its next

@@ -1,4 +1,7 @@
-//! The native agent of `VirtualMAC`: a macvlan interface, and the kernel settings that it depends on (R-LEASE-16).
+//! The native agent of `VirtualMAC`: a macvlan interface, and the kernel settings that it depends on.
+//!
+//! Rule R-LEASE-16: The interface passes packets only while the address gate is open for one of its virtual IPs.
+//! Otherwise a frozen node could teach the switch that the MAC address is still on its port.
 
 use super::{AddressAgent, to_outcome};
 use crate::link::{Link, NetworkSnapshot};

@@ -1,4 +1,7 @@
-//! Distinguishes a live host from a network that answers ARP or neighbour solicitations from a table (R-TAKE-18).
+//! Distinguishes a live host from a network that answers ARP or neighbour solicitations from a table.
+//!
+//! Rule R-TAKE-18: Virtual switches, clouds and proxies also answer for a machine that is off, so only an answer that a
+//! table cannot give counts. A neighbour advertisement without the Override flag does not.
 //!
 //! A reply to a broadcast only identifies a *responder*, by its hardware address. Further requests then test that responder:
 //!

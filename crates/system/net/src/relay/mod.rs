@@ -1,8 +1,12 @@
-//! Forwards requests that still reach this node during a planned move to the address's next owner (R-TAKE-12).
+//! Forwards requests that still reach this node during a planned move to the address's next owner.
 //!
 //! The kernel separates these requests from the traffic that is still handled locally (`rules/relay.rs`). They are
 //! queued until a node of the cluster announces the address, and are then forwarded to that node with only their MAC
 //! addresses changed. Relaying ends after one second, and the thread sleeps until the next move.
+//!
+//! Rule R-TAKE-12: Clients learn the new location of an address slightly late, so the old owner forwards their requests
+//! after a clean stop. Anyone can send an announcement, so it counts only from a live node or the address's virtual
+//! MAC.
 
 mod unread;
 

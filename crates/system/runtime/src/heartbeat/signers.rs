@@ -1,5 +1,7 @@
-//! Tracks the key that each peer signs with, so that a reload cannot remove a key that a live peer is still using
-//! (R-WIRE-3).
+//! Tracks the key that each peer signs with.
+//!
+//! Rule R-WIRE-3: The sender signs with the key that `auth` selects, and the receiver verifies with the key that the
+//! packet names. A reload must not remove a key that a live peer is still using, or that peer would count as dead.
 
 use hearth_config::Keys;
 use hearth_types::{NodeName, Timestamp};

@@ -1,5 +1,7 @@
-//! The transports of the heartbeat paths. Every heartbeat line of ha.cf becomes a link. Each port is independent and
-//! never blocks (R-WIRE-7).
+//! The transports of the heartbeat paths. Every heartbeat line of ha.cf becomes a link.
+//!
+//! Rule R-WIRE-7: Heartbeats are sent on every path. A port that fails, blocks or disappears delays no other, and is
+//! reopened when it returns.
 //!
 //! All lines with the same interface, UDP port and address family share one socket, because two wildcard sockets would
 //! steal unicast packets from each other. A packet is attributed to a line by its destination address and, if that is

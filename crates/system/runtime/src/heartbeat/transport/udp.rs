@@ -164,6 +164,7 @@ impl UdpPort {
         let text = format!("{}: {error}", self.interface);
         match error.raw_os_error() {
             // The kernel's buffer is full, or a peer has rejected an earlier packet. Neither is a fault of the path.
+            // A rejection does not show that the peer is dead: a restarting daemon causes it too, and anyone can forge it.
             Some(libc::EAGAIN | libc::ENOBUFS | libc::ECONNREFUSED) => Ok(()),
             Some(libc::ENODEV | libc::EBADF | libc::ENXIO) => Err(PortFailure::Closed(text)),
             _ => Err(PortFailure::Transient(text)),

@@ -1,4 +1,7 @@
-//! The files that `files::` names (R-JOIN-8): the operations by which `hearth sync` compares them and copies them to a peer.
+//! The files that `files::` names: the operations by which `hearth sync` compares them and copies them to a peer.
+//!
+//! Rule R-JOIN-8: A difference only ranks the nodes and raises an alert. Digests have a random key, and travel
+//! encrypted as the files do.
 
 mod compare;
 mod install;
