@@ -1,5 +1,5 @@
 //! Runs one action of an OCF agent as `hearthd` would, with the parameters from the environment, and exits with the
-//! agent's exit code. This lets `ocf-tester` and `ocft` test the runner (docs/internals/testing.md).
+//! agent's exit code. This lets `ocf-tester` and `ocft` test the runner (tests/README.md).
 //!
 //!     ocf PROVIDER TYPE ACTION
 
