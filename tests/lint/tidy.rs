@@ -389,6 +389,14 @@ fn the_book_lists_every_page() {
     );
 }
 
+/// Harm: the manual grows until nobody reads it.
+#[test]
+fn the_manual_has_at_most_45_000_words() {
+    let pages = files().into_iter().filter(|path| path.starts_with("docs/") && path.ends_with(".md"));
+    let words: usize = pages.map(|path| read(&path).split_whitespace().count()).sum();
+    assert!(words <= 45_000, "the manual has {words} words: leave something out");
+}
+
 #[test]
 fn comments_name_only_existing_files() {
     let all = files();

@@ -75,7 +75,7 @@ fn corosync_becomes_ha_cf_and_sbd_points_to_the_shared_disk() {
     };
     let directory = tempfile::tempdir().unwrap();
     let (code, output) = pacemaker(directory.path(), "primitive sbd stonith:fence_sbd\n");
-    assert!(code == Some(6) && output.contains("hearth-shared-disk(7)"), "{code:?}: {output}");
+    assert!(code == Some(6) && output.contains("hearth-fencing(7)"), "{code:?}: {output}");
 
     let (code, output) = pacemaker(directory.path(), "primitive shop Dummy\n");
     assert_eq!(code, Some(0), "{output}");

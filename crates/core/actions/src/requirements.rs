@@ -1,4 +1,9 @@
 //! Adds the waits that hold even if the awaited action cannot happen, and derives from them which actions can.
+//!
+//! Without `interleave` or a colocation, a resource that is ordered after a clone waits for instances that are starting
+//! on any node. Unless the order has `symmetrical=false`, instances that must stop on any node also wait for a pending
+//! stop of that resource. With `a:start b:stop`, `a` starts first if it is only delayed by another start that is
+//! waiting for `b`.
 
 use alloc::collections::BTreeSet;
 use alloc::vec;

@@ -1,7 +1,7 @@
 //! Checks that a group runs, without an operator, whenever the nodes that are up could run it.
 //!
 //! This is required while those nodes are healthy apart from their cables and can communicate, and
-//! docs/how-to/split-brain.md promises a failover from the nodes that are down. Past failures may decide between
+//! docs/how-to/data-safety.md promises a failover from the nodes that are down. Past failures may decide between
 //! several nodes, but must never exclude the last one (R-MEM-7).
 
 use super::obligations::is_cluster_stable;
@@ -211,7 +211,7 @@ fn must_be_promotable(site: &Site, node: usize, spec: &ResourceSpec) -> bool {
     }
 }
 
-/// Returns true if the tables of docs/how-to/split-brain.md promise that the nodes that are `up` run `group` without
+/// Returns true if the tables of docs/how-to/data-safety.md promise that the nodes that are `up` run `group` without
 /// the others.
 fn is_failover_promised(site: &Site, group: &GroupSpec, up: &[usize], down: &[usize]) -> bool {
     let layout = &site.layout;

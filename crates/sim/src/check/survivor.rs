@@ -1,5 +1,5 @@
 //! Checks that the nodes of a pair never switch each other off (R-PAIR-2), apart from the cases that
-//! docs/how-to/split-brain.md lists under "Both nodes are switched off".
+//! docs/how-to/data-safety.md lists under "Both nodes are switched off".
 
 use super::{Checker, Observation, ViolationReporter};
 use crate::act::{Act, SwitchMode};
@@ -13,7 +13,7 @@ pub struct MutualFencingChecker {
     /// The time at which each node last gave a command to fence the other.
     requested_at: [Option<Timestamp>; 2],
     /// The time at which a fence device last switched each node off; `None` if a documented exception
-    /// (docs/how-to/split-brain.md) applied then.
+    /// (docs/how-to/data-safety.md) applied then.
     off_at: [Option<Timestamp>; 2],
     /// The incarnation of each daemon.
     incarnations: [u64; 2],

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The attribute set that holds the newest records, with one attribute for each group.
+/// The attribute set that holds the newest records, with one attribute for each group. A node that was off for
+/// long misses the earlier records.
 const ATTRIBUTE_SET: &str = "hearth-outages";
 /// The most groups whose records are published, so that the agents have room for their attributes.
 const MAX_PUBLISHED_GROUPS: usize = hearth_cib::MAX_ATTRIBUTES / 4;

@@ -2,6 +2,8 @@
 //!
 //! Every instance notifies every other one. Without merging, the start of a clone on 96 nodes would cost about 9,000 agent calls
 //! in each phase.
+//!
+//! An instance that is starting during a promotion is notified of that promotion after its start.
 
 use crate::agreement::message::CloneNotice;
 use hearth_types::NotifyList;

@@ -35,7 +35,7 @@ pub(crate) fn compare_failover(old: &Config, new: &Config) -> FailoverChange {
         lines.push(format!("WARNING: with {after} nodes, {names}{more} will no longer fail over when a node dies."));
         lines.push(
             "Only virtual IPs move without proof that their node is off. To keep failover, configure a fence device or a \
-             hardware watchdog, or declare the services `stateless` (hearth-split-brain(7))."
+             hardware watchdog, or declare the services `stateless` (hearth-data-safety(7))."
                 .to_owned(),
         );
     }

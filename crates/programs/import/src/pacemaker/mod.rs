@@ -229,11 +229,11 @@ fn explain_unused(statement: &Statement) -> (ImportVerdict, String) {
         ),
         ("auto_tie_breaker", "1") => (
             ImportVerdict::Changed("auto-tie-breaker"),
-            "Hearth has its own rules for a split into equal halves; see hearth-split-brain(7)",
+            "Hearth has its own rules for a split into equal halves; see hearth-data-safety(7)",
         ),
         ("last_man_standing" | "allow_downscale", "1") => (
             ImportVerdict::Changed("last-man-standing"),
-            "the majority will not shrink when nodes leave one after another; see hearth-split-brain(7)",
+            "the majority will not shrink when nodes leave one after another; see hearth-data-safety(7)",
         ),
         ("logging", _) => (ImportVerdict::Same, "Hearth logs to the journal"),
         _ => (ImportVerdict::Same, "it only concerns Corosync"),

@@ -46,8 +46,7 @@ pub(super) fn report_steps<'a>(
          and run `hearth apply`."
     ));
 
-    let text = "sbd is not used, because it needs Corosync. These steps replace it; see hearth-shared-disk(7) and \
-                hearth-watchdog(7):";
+    let text = "sbd is not used, because it needs Corosync. These steps replace it; see hearth-fencing(7):";
     result.add_finding(ImportVerdict::Impossible, text);
     for (number, step) in (1..).zip(steps) {
         result.add_finding(ImportVerdict::Impossible, format!("  {number}. {step}"));

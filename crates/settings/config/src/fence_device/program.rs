@@ -80,7 +80,7 @@ pub(crate) fn fence_program(
         )),
         "external/sbd" | "fence_sbd" => Some((
             "this device only works while the sbd daemon is running on every node, and Hearth does not start it",
-            "`stonith disk` needs no other daemon: see hearth-shared-disk(7)",
+            "`stonith disk` needs no other daemon: see hearth-fencing(7)",
         )),
         _ => None,
     };

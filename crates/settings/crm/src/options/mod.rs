@@ -146,7 +146,7 @@ impl OptionValues {
 pub enum OptionSupport {
     /// The option takes effect.
     Obeyed {
-        /// A description of the effect, for the manual.
+        /// A description of the effect. The manual shows it where Pacemaker's own description does not apply.
         effect: &'static str,
     },
     /// The option changes nothing, and ignoring it is safe.

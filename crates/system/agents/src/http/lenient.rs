@@ -1,4 +1,5 @@
-//! Tolerance for health endpoints that are shell scripts behind inetd or netcat.
+//! Tolerance for health endpoints that are shell scripts behind inetd or netcat. Headers may end in LF alone, but
+//! chunk size lines need CRLF.
 
 use std::io;
 use std::pin::Pin;

@@ -2,6 +2,9 @@
 //!
 //! A false response is harmful in two ways. If it comes from a peer, the peer's death looks like isolation, and nothing
 //! fails over. If it comes from a local guest, a dead switch port goes unnoticed.
+//!
+//! Only guests on a Linux bridge are recognised as local. A guest behind Open vSwitch, or a hypervisor that answers ARP
+//! itself, counts as a third machine. The split is then handled like any other.
 
 use super::probe_source_address;
 use crate::link::{Link, NetworkSnapshot, is_link_local, network_contains};

@@ -18,6 +18,7 @@
 //! ```
 //!
 //! Frames from packet sockets pass none of these hooks, so their sender must call [`is_address_closed`] first.
+//! Packets that are waiting for ARP or neighbour discovery when the gate closes can still leave the node.
 
 use super::{
     ALIVE_SET, ARMED_SET, ARP, ELEMENT, FLAG_KEY, GET_ELEMENT, GateRules, HEARTH_MARK, INCOMING, INET, MARK_PREFIX,

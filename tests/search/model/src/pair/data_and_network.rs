@@ -178,7 +178,7 @@ pub fn data_and_network_violations() -> Vec<PairModel> {
 
 /// Returns the searches in which a node that ran alone boots into a split, after an operator has confirmed it as off or has
 /// restored its state. It resumes its data, because it cannot tell this from the boot of the last owner. Each search must find
-/// that violation, which docs/how-to/split-brain.md describes.
+/// that violation, which docs/how-to/data-safety.md describes.
 pub fn outdated_owner_searches() -> Vec<PairModel> {
     let data = |protection| data_search(protection, ThirdMachine::Answering);
     let mut searches = vec![with(data(Protection::DiskLock), Fault::RestoredAloneState)];

@@ -1,4 +1,4 @@
-//! The searches: the faults that each protection covers, the exceptions that docs/how-to/split-brain.md lists, and the
+//! The searches: the faults that each protection covers, the exceptions that docs/how-to/data-safety.md lists, and the
 //! safeguards.
 
 use super::data_and_network;
@@ -132,7 +132,7 @@ fn protection_searches() -> Vec<CoveredSearch> {
     ]
 }
 
-/// Returns one search for each exception that docs/how-to/split-brain.md lists. Each search must find a violation.
+/// Returns one search for each exception that docs/how-to/data-safety.md lists. Each search must find a violation.
 pub fn exception_searches() -> Vec<PairModel> {
     vec![
         with(unfenced_search(), Fault::Split),

@@ -1,5 +1,9 @@
 //! Tells a dead peer from a switch port that has a link but forwards nothing, by the answers of third machines: routers,
 //! neighbours and ping nodes (R-MEM-11).
+//!
+//! If every third machine fails within about 3 s of the peer, the survivor counts as isolated, and so does a node that
+//! is running alone when its last third machine fails. The first ARP or ND packet from another machine ends the
+//! isolation.
 
 use crate::{THIRD_MACHINE_INTERVAL, ThirdMachineProbe};
 use hearth_config::Timing;

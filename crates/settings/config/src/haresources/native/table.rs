@@ -34,7 +34,7 @@ pub struct AgentParameterInfo {
     pub name: &'static str,
     /// The way in which Hearth handles the parameter.
     pub handling: Handling,
-    /// Details for the manual. For an ignored parameter, also the text of the warning.
+    /// Details for the agent's metadata. For an ignored parameter, also the text of the warning.
     pub detail: &'static str,
 }
 
