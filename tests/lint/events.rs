@@ -1,108 +1,119 @@
-//! Generates the tables of docs/reference/events.md from the events that the source code emits.
+//! Generates the lists of docs/reference/events.md.
 //!
-//! Names and severities come from the code, and the descriptions are kept from the page. `UPDATE_GOLDEN=1` adds a row for a new
-//! event, and the test fails until that row has a description.
+//! The names and severities come from the code that emits the events, and the meanings from [`MEANINGS`].
 
-use std::collections::BTreeMap;
+use crate::page::{doc_list, update_section};
+use crate::source::{assert_no_violations, extract_code, find_word, literal_ranges, product_code, read, rust_files};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::path::Path;
 
-const EVENT_SOURCE_PATHS: [&str; 2] = ["crates/core/controller/src", "crates/settings/director/src/state_machine.rs"];
+const MEANINGS: &str = "crates/core/api/src/event_names.rs";
+const CONTROLLER: &str = "crates/core/controller/src/";
+const DIRECTOR: &str = "crates/settings/director/src/state_machine.rs";
 
-/// String literals that look like event names, but are alerts, node states, attribute values or serde options.
-const NOT_EVENTS: &str = "kebab-case local-settings node-back split-healed fence-device-stale resource-failed never-seen one-way drained \
-     group-down group-up group-unreachable group-reachable files-differ files-equal failover-at-risk failover-ready link-down fence-turn hearth-outages";
-
-/// The variants of `Severity` with their headings, most severe first.
+/// The variants of `Severity` with their headings, most severe first. An index into this table is a *rank*.
 const SEVERITIES: [(&str, &str); 4] =
     [("Error", "Errors"), ("Warning", "Warnings"), ("Info", "Information"), ("Debug", "Debugging")];
 
-/// Events whose name does not directly follow their severity in the code, by their highest severity.
-const INDIRECT_EVENTS: [(&str, &str); 3] = [
-    ("Error", "disk-failed superseded"),
-    (
-        "Warning",
-        "anycast-withdrawn disk-slow node-restarted paused real-server-down real-server-held table-put-right \
-         virtual-server-lost",
-    ),
-    (
-        "Info",
-        "claimed claimed-by-other disk-well node-online node-standby real-server-up resource-disabled resource-enabled \
-         restart-requested resumed stopping virtual-server-back",
-    ),
-];
-
-/// Appends the product code of a Rust file, or of all Rust files below a directory.
-fn read_sources(path: &Path, code: &mut String) {
-    if path.is_dir() {
-        for entry in std::fs::read_dir(path).unwrap() {
-            read_sources(&entry.unwrap().path(), code);
-        }
-    } else if path.extension().is_some_and(|extension| extension == "rs") && !path.ends_with("tests.rs") {
-        let text = std::fs::read_to_string(path).unwrap();
-        code.push_str(text.split("#[cfg(test)]\nmod tests {").next().unwrap());
-    }
-}
-
 /// Returns the contents of the string literal at the start of `text`, if they have the form of an event name.
-fn event_name_at(text: &str) -> Option<&str> {
-    let (name, _) = text.strip_prefix('"')?.split_once('"')?;
+fn name_at(text: &str) -> Option<&str> {
+    let (name, _) = text.trim_start().strip_prefix('"')?.split_once('"')?;
     name.split('-').all(|word| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase())).then_some(name)
 }
 
-/// Returns every event with the index of its highest severity in [`SEVERITIES`].
-fn find_events(code: &str) -> BTreeMap<&str, usize> {
-    let mut events = BTreeMap::new();
-    for (rank, (severity, _)) in SEVERITIES.iter().enumerate() {
-        let marker = format!("Severity::{severity},");
-        let direct = code.split(&marker).skip(1).filter_map(|tail| event_name_at(tail.trim_start()));
-        let indirect =
-            INDIRECT_EVENTS.iter().filter(|entry| entry.0 == *severity).flat_map(|entry| entry.1.split_whitespace());
-        for name in direct.chain(indirect).filter(|name| !NOT_EVENTS.split(' ').any(|other| other == *name)) {
-            assert!(
-                code.contains(&format!("\"{name}\"")),
-                "{name} is no longer emitted: remove it from INDIRECT_EVENTS"
-            );
-            events.entry(name).or_insert(rank);
+/// Returns the rank of the variant of `Severity` at the start of `text`.
+fn rank_at(text: &str) -> Option<usize> {
+    SEVERITIES.iter().position(|(variant, _)| text.starts_with(variant))
+}
+
+/// Returns the name and rank of each event that the controller emits.
+///
+/// Wherever an event is created, its name follows its severity. If one of the two is a variable, its values are taken
+/// from the preceding `let`.
+fn controller_events(source: &str) -> Vec<(&str, usize)> {
+    let (code, mut events) = (extract_code(source), Vec::new());
+    let binding = |at: usize, variable: &str| {
+        let patterns = [format!("let {variable} "), format!("let ({variable},")];
+        let start = patterns.iter().filter_map(|pattern| code[..at].rfind(pattern)).max();
+        &source[start.expect("a variable that is bound by `let`")..at]
+    };
+
+    for at in find_word(&code, "Severity").filter_map(|at| code[at..].starts_with("Severity::").then_some(at + 10)) {
+        let rank = rank_at(&code[at..]).expect("a variant of `Severity`");
+        let Some(next) = source[at + SEVERITIES[rank].0.len()..].strip_prefix(',') else { continue };
+        let identifier = next.trim_start().split(',').next().unwrap();
+        let names = match source.split_once(&format!("const {identifier}: &str =")) {
+            Some((_, value)) => Vec::from_iter(name_at(value)),
+            None if identifier == "name" => {
+                let text = binding(at, "name");
+                text.match_indices("(\"").filter_map(|(at, _)| name_at(&text[at + 1..])).collect()
+            }
+            None => Vec::from_iter(name_at(next)),
+        };
+        events.extend(names.into_iter().map(|name| (name, rank)));
+    }
+
+    for at in find_word(&code, "severity") {
+        if let Some(name) = source[at..].strip_prefix("severity,").and_then(name_at) {
+            let ranks = binding(at, "severity").split("Severity::").filter_map(rank_at);
+            events.extend(ranks.map(|rank| (name, rank)));
         }
     }
     events
 }
 
+/// Returns the name and rank of each event of the director. The next boolean after a name is its `is_warning`.
+fn director_events(source: &str) -> Vec<(&str, usize)> {
+    let code = extract_code(source);
+    let names =
+        literal_ranges(source).into_iter().filter_map(|range| Some((name_at(&source[range.start..])?, range.end)));
+    let event = |(name, end)| {
+        let next = |word| find_word(&code[end..], word).next().unwrap_or(usize::MAX);
+        (name, rank_at(if next("true") < next("false") { "Warning" } else { "Info" }).unwrap())
+    };
+    names.filter(|(name, _)| name.contains('-')).map(event).collect()
+}
+
 /// Harm: an administrator finds an event in the log at night, and the manual does not mention it.
 #[test]
 fn the_manual_describes_every_event() {
-    let (root, mut code) = (crate::root(), String::new());
-    for source in EVENT_SOURCE_PATHS {
-        read_sources(&root.join(source), &mut code);
+    let paths = rust_files().into_iter().filter(|path| path.starts_with(CONTROLLER));
+    let (controller, director) = (paths.map(|path| product_code(&path)).collect::<String>(), product_code(DIRECTOR));
+    let mut highest_ranks = BTreeMap::new();
+    for (name, rank) in controller_events(&controller).into_iter().chain(director_events(&director)) {
+        let highest = highest_ranks.entry(name).or_insert(rank);
+        *highest = rank.min(*highest);
     }
 
-    let events = find_events(&code);
-    let literals = code.match_indices('"').filter_map(|(at, _)| event_name_at(&code[at..]));
-    let is_known = |name: &str| events.contains_key(name) || NOT_EVENTS.split(' ').any(|other| other == name);
-    let unknown: Vec<_> = literals.filter(|name| name.contains('-') && !is_known(name)).collect();
-    assert!(unknown.is_empty(), "add these to INDIRECT_EVENTS or NOT_EVENTS: {unknown:?}");
-
-    let path = root.join("docs/reference/events.md");
-    let page = std::fs::read_to_string(&path).unwrap();
-    let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.strip_suffix('|')?.split_once("` |"));
-    let descriptions: BTreeMap<_, _> = rows.map(|(name, description)| (name, description.trim())).collect();
-    let description = |name: &str| descriptions.get(name).copied().unwrap_or_default();
-
-    let mut generated = page.split("\n## ").next().unwrap().to_owned();
-    for (rank, (_, heading)) in SEVERITIES.iter().enumerate() {
-        write!(generated, "\n## {heading}\n\n| event | meaning |\n| --- | --- |\n").unwrap();
-        for (name, _) in events.iter().filter(|event| *event.1 == rank) {
-            writeln!(generated, "| `{name}` | {} |", description(name)).unwrap();
+    let (mut lists, mut violations) = (SEVERITIES.map(|_| String::new()), Vec::new());
+    for entry in doc_list(&read(MEANINGS), "//!") {
+        let (names, _) = entry.split_once(": ").expect("names and a meaning");
+        let ranks: BTreeSet<_> = names.split(", ").map(|name| highest_ranks.remove(name.trim_matches('`'))).collect();
+        match Vec::from_iter(ranks)[..] {
+            [Some(rank)] => writeln!(lists[rank], "* {entry}").unwrap(),
+            [None, ..] => violations.push(format!("{MEANINGS}: {names}: never emitted, or described twice")),
+            _ => violations.push(format!("{MEANINGS}: {names}: the severities differ")),
         }
     }
+    violations.extend(highest_ranks.keys().map(|name| format!("{MEANINGS}: describe `{name}`")));
+    assert_no_violations(violations);
 
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(&path, &generated).unwrap();
-    } else {
-        assert!(page == generated, "docs/reference/events.md is out of date: UPDATE_GOLDEN=1 rewrites it");
+    for ((_, heading), list) in SEVERITIES.iter().zip(lists) {
+        update_section("docs/reference/events.md", heading, "* ", &list);
     }
+}
 
-    let undescribed: Vec<_> = events.keys().filter(|name| description(name).is_empty()).collect();
-    assert!(undescribed.is_empty(), "describe these events in docs/reference/events.md: {undescribed:?}");
+#[test]
+fn events_are_found_behind_constants_and_variables() {
+    let source = r#"
+        const SLOW: &str = "slow";
+        note(Severity::Error, "direct", "subject", text);
+        note(Severity::Warning, SLOW, subject, text);
+        let (name, text) = match it { A => ("a", format!("Text.")), B => ("b", "other") };
+        note(Severity::Debug, name, subject, text);
+        let severity = if is_expected { Severity::Info } else { Severity::Warning };
+        note(severity, "varies", subject, text);
+        finding(FindingSeverity::Info, "no-event");"#;
+    let expected = [("direct", 0), ("slow", 1), ("a", 3), ("b", 3), ("varies", 2), ("varies", 1)];
+    assert_eq!(controller_events(source), expected);
 }

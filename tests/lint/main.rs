@@ -1,11 +1,15 @@
 //! Checks that only read the repository. They depend on no crate of the product, so they build in seconds.
 
 mod ceiling;
+mod commands;
 mod crates;
 mod events;
 mod gate;
+mod items;
+mod json;
 mod licences;
 mod model;
+mod page;
 mod source;
 mod tidy;
 

@@ -44,6 +44,12 @@ pub fn rust_files() -> Vec<String> {
     files().into_iter().filter(|path| path.ends_with(".rs")).collect()
 }
 
+/// Returns a Rust file without its test module, or nothing if the whole file is one.
+pub fn product_code(path: &str) -> String {
+    let source = if path.ends_with("tests.rs") { String::new() } else { read(path) };
+    source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().to_owned()
+}
+
 /// Returns the source with its comments and literals replaced by spaces. Byte offsets and line numbers are preserved.
 pub fn extract_code(source: &str) -> String {
     let bytes = source.as_bytes();

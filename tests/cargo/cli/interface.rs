@@ -14,121 +14,15 @@ fn hearth_command(socket: &std::path::Path) -> Command {
     command
 }
 
-fn read_cli_manual() -> String {
-    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/cli.md")).unwrap()
-}
-
-/// The JSON path prefix of each struct in the status.
-const JSON_PATH_PREFIXES: [(&str, &str); 26] = [
-    ("Status", ""),
-    ("EpochStatus", "epoch."),
-    ("LastChange", "last_change."),
-    ("NodeView", "nodes[]."),
-    ("LinkView", "nodes[].links[]."),
-    ("GroupView", "groups[]."),
-    ("ResourceView", "resources[]."),
-    ("PingView", "pings[]."),
-    ("FailureView", "failures[]."),
-    ("WaitingAddressView", "waiting[]."),
-    ("FencingView", "fencing."),
-    ("FenceDeviceView", "fencing.devices[]."),
-    ("FenceAttemptView", "fencing.history[]."),
-    ("MaintenanceView", "maintenance[]."),
-    ("AvailabilityView", "served[]."),
-    ("OutageView", "served[].outages[]."),
-    ("MoveView", "moves[]."),
-    ("FindingView", "findings[]."),
-    ("Counters", "counters."),
-    ("FailoverCount", "counters.failovers[]."),
-    ("FailureCount", "counters.failures[]."),
-    ("FenceCount", "counters.fences[]."),
-    ("OutageHistogram", "counters.outages[]."),
-    ("FailoverView", "served[].outages[].failover."),
-    ("TimelineEvent", "event."),
-    ("EventAssignment", "event.assignment."),
-];
-
-#[test]
-fn every_json_field_is_documented() {
-    let documentation = read_cli_manual();
-    let mut missing = Vec::new();
-    let mut checked = 0;
-
-    for source in ["status/mod.rs", "status/counters.rs", "status/outage.rs", "finding/mod.rs", "reply.rs"] {
-        let path = format!("{}/crates/core/api/src/{source}", env!("CARGO_MANIFEST_DIR"));
-        let mut prefix = None;
-        let mut is_hidden = false;
-        let mut renamed = None;
-        for line in std::fs::read_to_string(path).unwrap().lines() {
-            // A field that is never serialised is not part of the JSON.
-            let was_hidden = std::mem::replace(&mut is_hidden, line.trim() == "#[serde(skip)]");
-            if let Some(tail) = line.strip_prefix("    #[serde(rename = \"") {
-                renamed = tail.split('"').next().map(String::from);
-            } else if let Some(name) = line.strip_prefix("pub struct ").and_then(|tail| tail.split_whitespace().next())
-            {
-                prefix =
-                    JSON_PATH_PREFIXES.iter().find(|(struct_name, _)| *struct_name == name).map(|(_, prefix)| *prefix);
-                let is_outside_status = [
-                    "Explanation",
-                    "PlacementCandidate",
-                    "NodeScore",
-                    "ScorePart",
-                    "LatestFailover",
-                    "Finding",
-                    "GroupDown",
-                ]
-                .contains(&name);
-                assert!(
-                    prefix.is_some() || is_outside_status,
-                    "{name} is new: add its JSON path to JSON_PATH_PREFIXES, and document it"
-                );
-            } else if line == "}" {
-                (prefix, renamed) = (None, None);
-            } else if let (Some(prefix), Some(tail), false) = (prefix, line.strip_prefix("    pub "), was_hidden) {
-                let name = renamed.take().unwrap_or_else(|| tail.split(':').next().unwrap().to_owned());
-                let key = format!("`{prefix}{name}`");
-                checked += 1;
-                if !documentation.contains(&key) {
-                    missing.push(key);
-                }
-            }
-        }
-    }
-
-    assert!(checked > 50, "only {checked} fields were found");
-    assert!(missing.is_empty(), "not in docs/reference/cli.md: {}", missing.join(", "));
-}
-
-#[test]
-fn every_documented_json_field_exists() {
-    let status: Status = match serde_json::from_value(load_reply("full")).unwrap() {
-        Reply::Status { status } => *status,
-        other => panic!("{other:?}"),
-    };
-    let json = serde_json::to_value(&status).unwrap();
-
-    let documentation = read_cli_manual();
-    let table = documentation.split("## JSON").nth(1).unwrap().split("\n## ").next().unwrap();
-    let cells = table.lines().filter(|line| line.starts_with("| `")).filter_map(|line| line.split('|').nth(1));
-    let paths: Vec<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
-    assert!(paths.len() > 50, "only {} fields were found", paths.len());
-
-    for path in paths.into_iter().filter(|path| !path.starts_with("event.")) {
-        let pointer = format!("/{}", path.replace("[]", "/0").replace('.', "/"));
-        assert!(json.pointer(&pointer).is_some(), "`{path}` is documented but does not exist");
-    }
-}
-
 /// Harm: a script that follows the manual fails on a cluster that does not use some feature.
 #[test]
 fn a_member_is_always_present_unless_its_row_says_otherwise() {
     let Reply::Status { status } = serde_json::from_value(load_reply("healthy")).unwrap() else { panic!("no status") };
     let json = serde_json::to_value(&status).unwrap();
-    let documentation = read_cli_manual();
+    let documentation = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/cli.md")).unwrap();
     let table = documentation.split("\n## JSON").nth(1).unwrap().split("`hearth timeline --json`").next().unwrap();
-    let rows = table.lines().filter(|row| !row.contains("absent") && !row.contains("omitted"));
-    let names = rows.filter_map(|row| row.strip_prefix("| `")?.split('`').next());
-    let names = Vec::from_iter(names.filter(|name| !name.contains(['.', '['])));
+    let rows = table.lines().filter(|row| !row.contains("absent"));
+    let names = Vec::from_iter(rows.filter_map(|row| row.strip_prefix("| `")?.split('`').next()));
     assert!(names.len() > 10, "only {names:?} were found");
     assert_eq!(Vec::from_iter(names.into_iter().filter(|name| json.get(name).is_none())), [""; 0]);
 }
@@ -239,10 +133,6 @@ fn manual_pages_are_written_for_every_command() {
 
     for name in described_commands() {
         assert!(dir.path().join(format!("man1/hearth-{name}.1")).is_file(), "no page for {name}");
-        assert!(
-            read_cli_manual().contains(&format!("hearth {name}")),
-            "`hearth {name}` is not in docs/reference/cli.md"
-        );
     }
 
     for (page, expected) in [

@@ -56,15 +56,21 @@ pub enum BalanceReply {
 pub struct BalanceView {
     /// The director's configuration file.
     pub file: String,
-    /// True if this node has the virtual IPs; otherwise the director only runs health checks.
+    /// True if this node has the virtual IPs.
+    ///
+    /// Otherwise the director only runs health checks.
     #[serde(rename = "owns")]
     pub is_owner: bool,
-    /// The errors that affect the director as a whole.
+    /// The director's errors.
+    ///
+    /// Such errors affect the director as a whole.
     #[serde(rename = "trouble")]
     pub errors: Vec<String>,
-    /// The virtual servers, in the order of the file.
+    /// The virtual servers in the file's order.
     pub virtual_servers: Vec<VirtualServerView>,
-    /// Recent events, oldest first.
+    /// Recent events.
+    ///
+    /// The oldest comes first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<crate::TimelineEvent>,
 }
@@ -72,13 +78,17 @@ pub struct BalanceView {
 /// The state of a virtual server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct VirtualServerView {
-    /// The service, such as `10.0.0.50:80`, `10.0.0.50:53/udp` or `mark 1`.
+    /// The address of the service.
+    ///
+    /// Examples are `10.0.0.50:80`, `10.0.0.50:53/udp` and `mark 1`.
     pub service: String,
     /// The IPVS scheduler that distributes the connections.
     pub scheduler: String,
     /// The real servers of this service.
     pub real_servers: Vec<RealServerView>,
-    /// The server that receives the connections while no real server is available.
+    /// The fallback server.
+    ///
+    /// The fallback receives the connections while no real server is available.
     pub fallback: Option<String>,
 }
 
@@ -94,19 +104,27 @@ impl VirtualServerView {
 pub struct RealServerView {
     /// The server's address and port.
     pub address: String,
-    /// The forwarding method: `dr`, `tunnel`, `nat` or `fullnat`.
+    /// The forwarding method.
+    ///
+    /// The values are `dr`, `tunnel`, `nat` and `fullnat`.
     pub method: String,
-    /// The weight from the configuration file, or the one that an operator has set.
+    /// The current weight.
+    ///
+    /// The weight comes from the configuration file, or an operator has set it.
     pub weight: u16,
-    /// Whether the server receives connections.
+    /// The state of the server.
     pub state: RealServerState,
-    /// The time spent in the current state, in milliseconds.
+    /// The time spent in that state, in milliseconds.
     pub since_ms: u64,
-    /// The latest error, if the server is out of service.
+    /// The reason for being out of service.
+    ///
+    /// This is the latest error.
     pub reason: Option<String>,
     /// A description of the health check.
     pub check: String,
-    /// True if the latest health checks passed, even if the server is drained.
+    /// True if its checks pass.
+    ///
+    /// A drained server can be healthy.
     #[serde(default)]
     #[serde(rename = "answers")]
     pub is_healthy: bool,

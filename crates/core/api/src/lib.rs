@@ -10,6 +10,7 @@ extern crate alloc;
 
 mod balance;
 mod change;
+pub mod event_names;
 mod files;
 mod finding;
 mod readiness;

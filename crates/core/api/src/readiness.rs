@@ -13,20 +13,26 @@ use serde::{Deserialize, Serialize};
 pub struct GroupReadiness {
     /// The id of the group.
     pub group: String,
-    /// The time at which the group was last running on the node, in milliseconds since 1970; `None` if that is not recorded.
+    /// When the group last ran there, in milliseconds since 1970.
+    ///
+    /// The value is `None` if that is not recorded.
     pub last_ran_ms: Option<u64>,
-    /// The tests, in the order in which the group starts.
+    /// The tests in start order.
     pub tests: Vec<ReadinessTest>,
 }
 
 /// One readiness test.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReadinessTest {
-    /// The resource, hook or `ready::` word.
+    /// The subject of the test.
+    ///
+    /// The subject is a resource, a hook or a `ready::` word.
     pub subject: String,
-    /// The outcome.
+    /// The result of the test.
     pub result: TestResult,
-    /// The verified fact, or the reason why the test has not passed.
+    /// The text of the result.
+    ///
+    /// The text states the verified fact, or the reason why the test has not passed.
     pub text: String,
 }
 

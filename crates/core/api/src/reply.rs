@@ -91,27 +91,37 @@ pub enum Reply {
 /// An event in the form in which operators see it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TimelineEvent {
-    /// The incarnation of the daemon in which the event occurred. The runtime fills it in.
+    /// The id of the daemon's run.
+    ///
+    /// The runtime fills it in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "run")]
     pub incarnation: Option<String>,
-    /// The event's number within the incarnation.
+    /// The number within that run; 0 for virtual servers.
     pub id: u64,
-    /// Wall time, milliseconds since 1970, for display only.
+    /// The wall time, in milliseconds since 1970.
+    ///
+    /// The time is for display only.
     pub wall_ms: u64,
-    /// The time on the node's local clock, in nanoseconds.
+    /// The node's own clock, which also counts while suspended.
+    ///
+    /// The unit is nanoseconds.
     pub at_ns: u64,
-    /// The id of the event that caused this one.
+    /// The `id` of the causing event.
     pub cause: Option<u64>,
-    /// The severity: `debug`, `info`, `warning` or `error`.
+    /// `debug`, `info`, `warning` or `error`.
     pub severity: String,
-    /// The stable name of the event type.
+    /// The stable name of the event.
     pub name: String,
-    /// The node, group or resource that the event concerns.
+    /// The subject of the event.
+    ///
+    /// The subject is a node, a group or a resource.
     pub subject: String,
-    /// A one-sentence description.
+    /// The text of the message.
     pub text: String,
-    /// The node and the reason of a `group-assigned` event. Stored events may lack them.
+    /// The decision of `group-assigned`.
+    ///
+    /// Stored events may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assignment: Option<Box<EventAssignment>>,
 }
@@ -119,11 +129,11 @@ pub struct TimelineEvent {
 /// The decision that a `group-assigned` event reports.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct EventAssignment {
-    /// The node that will run the group.
+    /// The chosen node.
     pub node: String,
     /// The reason for choosing that node.
     pub reason: String,
-    /// True if a fault has interrupted the group.
+    /// True after a fault interrupted the group.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub after_fault: bool,
 }
@@ -131,16 +141,26 @@ pub struct EventAssignment {
 /// The explanation of where a resource or group is placed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Explanation {
-    /// The resource or group.
+    /// The subject of the query.
+    ///
+    /// The subject is a resource or a group.
     pub subject: String,
-    /// The latest event that explains the present state; `None` if this incarnation of the daemon has seen none.
+    /// The event that explains the state.
+    ///
+    /// The value is `None` if this incarnation of the daemon has seen none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest: Option<Box<TimelineEvent>>,
-    /// The present state and its reason.
+    /// The answer to the query.
+    ///
+    /// The answer gives the present state and its reason.
     pub answer: String,
-    /// Every node with the reasons for or against it, best first.
+    /// The candidate nodes.
+    ///
+    /// The best comes first.
     pub nodes: Vec<PlacementCandidate>,
-    /// The chain of events that led to the current placement, oldest first.
+    /// The events that led there.
+    ///
+    /// The oldest comes first.
     pub history: Vec<TimelineEvent>,
 }
 
@@ -149,11 +169,13 @@ pub struct Explanation {
 pub struct PlacementCandidate {
     /// The node's name.
     pub node: String,
-    /// True if the resource or group is placed on this node.
+    /// True if this node was chosen.
     pub chosen: bool,
-    /// The reason why the node was chosen or rejected.
+    /// The reason for or against the node.
     pub reason: String,
-    /// The node's score in resources.crm; `None` for haresources.
+    /// The node's score in resources.crm.
+    ///
+    /// The value is `None` for haresources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub score: Option<NodeScore>,
 }
@@ -161,19 +183,21 @@ pub struct PlacementCandidate {
 /// The score of a node, with its parts. Each score is a number, `inf` or `-inf`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeScore {
-    /// The sum of all parts of the score.
+    /// The total of the parts.
     pub total: String,
-    /// The individual contributions to the score.
+    /// The parts of the score.
     pub parts: Vec<ScorePart>,
 }
 
 /// One part of a score.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ScorePart {
-    /// The value of this part.
+    /// The score of this part.
     pub score: String,
-    /// The source of the value, in words.
+    /// The source of the score in words.
     pub source: String,
-    /// The name of the constraint that contributes this part; `None` for any other source.
+    /// The constraint that contributes this part.
+    ///
+    /// The value is `None` for any other source.
     pub constraint: Option<String>,
 }

@@ -124,6 +124,10 @@ impl GroupRow<'_> {
     }
 
     fn to_json(&self) -> Value {
+        // JSON of `hearth list --json`: `[]`
+        // * `since_ms`: The start of that state, or null.
+        // * `losses`: As in `hearth status`.
+        // * `standby_ready`: True if a backup node could take over; null if that does not apply.
         json!({
             "group": self.group.id,
             "name": self.group.label(),

@@ -497,8 +497,8 @@ fn fallback_outputs(server: &VirtualServer, is_exhausted: bool) -> Vec<Output> {
         }
         (None, true) => format!("{service} HAS NO REAL SERVER LEFT and no fallback, so the service is down"),
     };
-    let name = if is_exhausted { "virtual-server-lost" } else { "virtual-server-back" };
-    let event = DirectorEvent { name, subject: service.to_string(), text, is_warning: is_exhausted };
+    let (name, is_warning) = if is_exhausted { ("virtual-server-lost", true) } else { ("virtual-server-back", false) };
+    let event = DirectorEvent { name, subject: service.to_string(), text, is_warning };
     let command = server.fallback_command.clone();
     let run = command.map(|command| Output::RunCommand(command, if is_exhausted { "start" } else { "stop" }));
     run.into_iter().chain([Output::Event(event)]).collect()

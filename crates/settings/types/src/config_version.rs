@@ -7,19 +7,23 @@ use serde::{Deserialize, Serialize};
 /// The metadata of one configuration version. Each node stores the configuration files themselves under `id`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigVersion {
-    /// The version number, counted from 1.
+    /// The version number.
+    ///
+    /// The first version has the number 1.
     pub number: u64,
-    /// A random identifier. A hash of the files would let a reader of the cluster state guess their passwords.
+    /// A random identifier.
+    ///
+    /// A hash of the files would let a reader of the cluster state guess their passwords.
     pub id: u64,
-    /// The origin of the version.
+    /// The kind of version.
     pub kind: VersionKind,
-    /// The user who applied the version.
+    /// The operator.
     pub by: String,
-    /// The node from which the files were taken.
+    /// The node that the files came from.
     pub node: NodeName,
-    /// The time at which the version was applied, in milliseconds since the Unix epoch.
+    /// The wall time of the change, in milliseconds since 1970.
     pub wall_ms: u64,
-    /// A one-line summary of the change.
+    /// A one-line comment on the change.
     pub comment: String,
 }
 
@@ -43,11 +47,15 @@ impl ConfigVersion {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VersionKind {
-    /// The version was installed by `hearth apply` or `hearth rollback`.
+    /// Installed by a command.
+    ///
+    /// The commands are `hearth apply` and `hearth rollback`.
     Applied,
-    /// The version is an intermediate step of a change.
+    /// An intermediate step of a change.
     Step,
-    /// The cluster was running these files already. They were saved so that `hearth rollback` can return to them.
+    /// Only saved for a rollback.
+    ///
+    /// The cluster was running these files already.
     Saved,
 }
 

@@ -36,13 +36,17 @@ pub struct Finding {
 /// A finding in the status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FindingView {
-    /// The id of the group that the finding is about, if that group is down.
+    /// The group that is down.
     pub group: Option<String>,
-    /// The effect on the health.
+    /// The severity of the finding.
+    ///
+    /// The worst one decides the health.
     pub severity: FindingSeverity,
-    /// True if an operator's command explains the finding.
+    /// True if a command explains it.
     pub is_planned: bool,
-    /// The description and the remedy.
+    /// The text of the finding.
+    ///
+    /// The text includes the remedy.
     pub text: String,
 }
 

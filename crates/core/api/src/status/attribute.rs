@@ -7,27 +7,35 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "of")]
 pub enum AttributeScope {
-    /// A node attribute that lasts until the node leaves the cluster (lifetime `reboot`).
+    /// Until the node leaves.
+    ///
+    /// This is a node attribute with the lifetime `reboot`.
     Run {
         /// The node's name.
         node: String,
     },
-    /// A node attribute that lasts as long as the node is in the node list (lifetime `forever`).
+    /// Permanent.
+    ///
+    /// This is a node attribute with the lifetime `forever`. It lasts as long as the node is in the node list.
     Node {
         /// The node's name.
         node: String,
     },
-    /// A capacity of a node (utilization).
+    /// A node's utilization.
     Capacity {
         /// The node's name.
         node: String,
     },
-    /// A cluster attribute in a named set.
+    /// A cluster property.
+    ///
+    /// The property belongs to a named set.
     Set {
         /// The name of the set.
         set: String,
     },
-    /// A node attribute that exists only in the memory of the daemons.
+    /// Only in memory.
+    ///
+    /// This is a node attribute that the daemons do not store.
     Private {
         /// The node's name.
         node: String,
@@ -40,11 +48,16 @@ pub struct AttributeView {
     /// The attribute's owner and lifetime.
     #[serde(flatten)]
     pub of: AttributeScope,
-    /// The attribute's name.
+    /// An agent's attribute, or one of Hearth's: `unready::GROUP`, `older-files::GROUP`, `other-files::GROUP`,
+    /// `upgrading::GROUP`, `start-blocked::GROUP`, `start-failed::RESOURCE`, `readiness-unknown`, `cannot-fence`,
+    /// `cannot-lock-disk`, `no-carrier`, `link-settling`, `unusable-files`, `no-reserve`, `disabled-at-boot`,
+    /// `quarantines`, `local-settings`, `reloading` and others.
+    ///
+    /// [`crate::NodeFact`] describes them all.
     pub name: String,
     /// The attribute's value.
     pub value: String,
-    /// True if this node has accepted the value, but the cluster has not committed it yet.
+    /// True until the cluster has committed the value.
     #[serde(default)]
     #[serde(rename = "waits")]
     pub is_pending: bool,

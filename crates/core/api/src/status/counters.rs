@@ -12,9 +12,9 @@ pub const OUTAGE_BUCKETS_MS: [u64; 9] = [100, 500, 1_000, 3_000, 10_000, 30_000,
 pub struct Counters {
     /// Completed failovers in the whole cluster.
     pub failovers: Vec<FailoverCount>,
-    /// Failed resource operations in the whole cluster.
+    /// The failures of operations on any node.
     pub failures: Vec<FailureCount>,
-    /// Fence attempts that this node has made.
+    /// The fences that this node has attempted.
     pub fences: Vec<FenceCount>,
     /// Outages that have ended.
     pub outages: Vec<OutageHistogram>,
@@ -25,7 +25,7 @@ pub struct Counters {
 pub struct FailoverCount {
     /// The id of the group.
     pub group: String,
-    /// The number of failovers of this group.
+    /// The count of failovers.
     pub count: u64,
 }
 
@@ -34,9 +34,9 @@ pub struct FailoverCount {
 pub struct FailureCount {
     /// The id of the resource.
     pub resource: String,
-    /// The operation, such as `start`.
+    /// The action that failed.
     pub action: String,
-    /// The number of failures of this operation.
+    /// The count of failures.
     pub count: u64,
 }
 
@@ -45,7 +45,9 @@ pub struct FailureCount {
 pub struct FenceCount {
     /// The node that was to be fenced.
     pub node: String,
-    /// Attempts after which the node was confirmed to be off.
+    /// The attempts that succeeded.
+    ///
+    /// The node was then confirmed to be off.
     pub succeeded: u64,
     /// Attempts in which a device failed.
     pub failed: u64,
@@ -56,11 +58,13 @@ pub struct FenceCount {
 pub struct OutageHistogram {
     /// The id of the group.
     pub group: String,
-    /// Cumulative counts, one for each bound of [`OUTAGE_BUCKETS_MS`].
+    /// How many lasted at most 0.1, 0.5, 1, 3, 10, 30, 60, 300 and 3,600 s.
+    ///
+    /// These are the bounds of [`OUTAGE_BUCKETS_MS`].
     pub buckets: [u64; OUTAGE_BUCKETS_MS.len()],
-    /// The number of outages.
+    /// The count of outages.
     pub count: u64,
-    /// The total duration of all outages, in milliseconds.
+    /// The sum of their durations, in milliseconds.
     pub sum_ms: u64,
 }
 

@@ -40,19 +40,30 @@ impl GroupView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupHealth {
-    /// The group is running.
+    /// Running.
     Ok,
-    /// The group is stopped on purpose, or because a resource that it depends on is.
+    /// Stopped on purpose.
+    ///
+    /// This includes a group that depends on a disabled resource.
     Disabled,
-    /// The group is an instance or a promoted role that its clone does not need.
+    /// A surplus clone instance.
+    ///
+    /// Instances and promoted roles are surplus beyond the number that `clone-max` and the constraints allow on the
+    /// online nodes, but a clone always needs at least one.
     Spare,
-    /// The group is running, but is unmanaged or in maintenance.
+    /// Unmanaged or in maintenance.
+    ///
+    /// The group is running.
     Unmanaged,
-    /// The group is starting or stopping, or is waiting for a group that is.
+    /// Starting or stopping.
+    ///
+    /// This includes a group that is waiting for one that is.
     Changing,
-    /// The group is down, but another instance of its clone is running in the same role.
+    /// Down, but another clone instance is running.
+    ///
+    /// The running instance has the same role.
     Degraded,
-    /// The group should be running but is down.
+    /// Down, or in a crash loop.
     Failed,
 }
 
@@ -61,18 +72,28 @@ pub enum GroupHealth {
 pub struct LossView {
     /// The node that is assumed lost.
     pub node: String,
-    /// The node on which the group would run, once any obstacle in `reason` is overcome.
+    /// The successor of that node.
+    ///
+    /// The group would run there, once any obstacle in `reason` is overcome.
     pub successor: Option<String>,
-    /// The reason why the group would be down or impaired; `None` if it would fail over.
+    /// Why the group would not fail over.
+    ///
+    /// The group would be down or impaired. The value is `None` if it would fail over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// A sentence that tells the operator how to make the group survive this loss.
+    /// The remedy for that reason.
+    ///
+    /// The sentence tells the operator how to make the group survive this loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<String>,
-    /// True if the reason follows from the configuration alone, and not from a fault or a command.
+    /// True if the configuration alone is the cause.
+    ///
+    /// No fault or command is involved.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_configured: bool,
-    /// True if the failover would be attempted despite the reason, and might succeed.
+    /// True if the failover might still succeed.
+    ///
+    /// The failover would be attempted despite the reason.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_uncertain: bool,
 }

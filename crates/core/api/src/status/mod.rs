@@ -21,96 +21,109 @@ pub use states::{Health, LinkState, NodeState, RunState};
 /// All the data that a status command shows. `summary` is the most important field.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Status {
-    /// The version of this format, which increases only when a field changes its meaning.
+    /// The format's version, currently 1.
+    ///
+    /// The version increases only when a field changes its meaning.
     pub schema: u32,
-    /// The opening of `hearth status`: whether clients are served, what is wrong, what to do, and the last failover.
+    /// The opening text of `hearth status`.
+    ///
+    /// The text states whether clients are served, what is wrong, what to do, and the last failover.
     pub summary: String,
     /// The health of the cluster.
     pub health: Health,
-    /// True if the health is `degraded` only because a group would wait for an operator after a node failure, and ha.cf does
-    /// not set `unfenced_takeover`.
+    /// True if the health is `degraded` only because a group would not fail over by itself, and ha.cf lacks
+    /// `unfenced_takeover`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_only_unprotected: bool,
     /// Whether the groups would survive the loss of a node, and the remaining risk (R-PAIR-4).
     pub protection: String,
-    /// The name of the reporting node.
+    /// The name of this node.
     pub local: String,
-    /// The name of the cluster.
+    /// The cluster's name.
     pub cluster: String,
-    /// The version of the reporting daemon.
+    /// The daemon's version.
     pub version: String,
-    /// The commit that the daemon was built from; `None` if unknown.
+    /// The daemon's source commit.
+    ///
+    /// The value is `None` if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
     /// The DC, if one is known.
     pub dc: Option<String>,
     /// True if the cluster state can be changed now.
     pub quorum: bool,
-    /// True if the daemon has just restarted, and cannot tell yet whether another node has taken over its groups.
+    /// True while a restarted daemon cannot tell whether its groups have been taken over.
+    ///
+    /// The doubt lasts for at most `initdead`. Meanwhile, `/owner/GROUP` responds with 503.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub may_be_replaced: bool,
-    /// The last sentence of `summary`, if that reports the latest failover.
+    /// The sentence of `summary` about the latest failover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failover: Option<String>,
-    /// The interfaces of this node's heartbeat paths that have no link.
+    /// This node's heartbeat interfaces without a link.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unplugged: Vec<String>,
-    /// The current epoch and its origin.
+    /// The current epoch, if any.
     pub epoch: Option<EpochStatus>,
-    /// The log index of the last entry that was applied to the cluster state.
+    /// The log index of the last applied change.
     pub applied: u64,
     /// The protocol version in use (R-WIRE-6); `None` before the first epoch.
     #[serde(default)]
     #[serde(rename = "wire")]
     pub protocol_version: Option<u8>,
-    /// The wall time of this status, in milliseconds since 1970.
+    /// The time of this status, in milliseconds since 1970.
     pub wall_ms: u64,
-    /// The time, cause and author of the latest change to the cluster state.
+    /// The latest change to the cluster state.
     pub last_change: Option<LastChange>,
     /// All nodes in ha.cf order.
     pub nodes: Vec<NodeView>,
     /// All groups in haresources order.
     pub groups: Vec<GroupView>,
-    /// The resources of all groups, as a flat list.
+    /// The resources of all groups.
     pub resources: Vec<ResourceView>,
-    /// The status of each ping node and ping group.
+    /// The ping nodes and ping groups.
     pub pings: Vec<PingView>,
     /// Failed operations, newest first.
     pub failures: Vec<FailureView>,
-    /// Notices for the operator, such as a detected split, a cloned node, rejected packets or differing files.
+    /// Notices for the operator.
+    ///
+    /// Examples are a detected split, a cloned node, rejected packets and differing files.
     pub notes: Vec<String>,
-    /// The node and cluster attributes that agents have set.
+    /// The node and cluster attributes.
     #[serde(default)]
     pub attributes: Vec<AttributeView>,
-    /// The virtual IPs that cannot be added yet because another host answers for them.
+    /// The resources whose start is waiting on this node.
+    ///
+    /// An example is a virtual IP for which another host answers.
     pub waiting: Vec<WaitingAddressView>,
-    /// The fence devices and their history; `None` if no device is configured.
+    /// The state of fencing; `None` without fence devices.
     #[serde(default)]
     pub fencing: Option<FencingView>,
-    /// The nodes and groups that are in maintenance.
+    /// The nodes and groups in maintenance.
     #[serde(default)]
     pub maintenance: Vec<MaintenanceView>,
-    /// The availability of each group, as this node observed it.
+    /// The availability of each group, kept across restarts.
     #[serde(default)]
     #[serde(rename = "served")]
     pub availability: Vec<AvailabilityView>,
-    /// The ids of the groups that are down because of a fault.
+    /// The groups that are down because of a fault.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub interrupted_by_fault: Vec<String>,
-    /// Totals since the daemon started.
+    /// Totals since the daemon started, without zeros.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub counters: Option<Counters>,
-    /// The virtual servers that the reporting node owns. The client that shows the status queries the directors to fill
-    /// this in.
+    /// This node's virtual servers.
+    ///
+    /// The client that shows the status queries the directors to fill this in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directors: Vec<crate::BalanceView>,
     /// The replicated resources.
     #[serde(default)]
     pub replication: Vec<ReplicationView>,
-    /// The faults, and the states that commands have caused, in the order of their importance.
+    /// Faults and the effects of commands, most important first.
     #[serde(default)]
     pub findings: Vec<crate::FindingView>,
-    /// The latest failovers and moves, newest first.
+    /// The last ten failovers and moves, newest first.
     #[serde(default)]
     pub moves: Vec<MoveView>,
     /// The latest failover, until the driver has filled in its local time.
@@ -121,46 +134,50 @@ pub struct Status {
 /// A node, a group or the whole cluster in maintenance, which suspends monitors and recovery.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MaintenanceView {
-    /// `all`, or the name of a node or group.
+    /// `all`, a node or a group.
     #[serde(rename = "of")]
     pub scope: String,
-    /// The operator who began the maintenance.
+    /// The operator.
     pub by: String,
-    /// The start of the maintenance, in milliseconds since 1970.
+    /// The start, in milliseconds since 1970.
     pub since_ms: u64,
 }
 
 /// Fence devices, as this node sees them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FencingView {
-    /// All devices in the order in which they are tried.
+    /// The devices, in order of use.
     pub devices: Vec<FenceDeviceView>,
     /// Whether this node may fence now (R-PAIR-3).
     pub may_fence: bool,
-    /// One sentence for each node that is being fenced.
+    /// One sentence for each running fence.
     #[serde(rename = "under_way")]
     pub in_progress: Vec<String>,
-    /// The completed fence attempts of this incarnation of the daemon, newest first.
+    /// Completed attempts, newest first.
+    ///
+    /// The list begins with the start of the daemon.
     pub history: Vec<FenceAttemptView>,
 }
 
 /// One fence device.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FenceDeviceView {
-    /// The device type, with a number.
+    /// The name of the device.
+    ///
+    /// The name consists of the device's type and a number.
     pub name: String,
     /// The nodes that the device can fence.
     pub nodes: Vec<String>,
     /// True if this node can use the device.
     pub usable: bool,
-    /// True if the latest check of the device passed; `None` if it has not been checked yet.
+    /// True if its latest check passed; `None` before the first.
     pub works: Option<bool>,
-    /// The device's response to the latest check.
+    /// The output of that check.
     #[serde(rename = "said")]
     pub last_response: Option<String>,
-    /// The time since the latest check, in milliseconds.
+    /// The age of that check, in milliseconds.
     pub checked_ms: Option<u64>,
-    /// The time since the latest successful check, in milliseconds.
+    /// The age of the last successful check, in milliseconds.
     pub good_ms: Option<u64>,
 }
 
@@ -171,23 +188,23 @@ pub struct FenceAttemptView {
     pub node: String,
     /// The name of the device.
     pub device: String,
-    /// The action that the device was given: `off`, `reboot` or `on`.
+    /// `off`, `reboot` or `on`.
     #[serde(default)]
     pub task: String,
-    /// All devices of the fencing level, including this one. All of them must succeed to fence the node.
+    /// The devices that must all succeed.
     #[serde(default)]
     pub level: Vec<String>,
-    /// True if this command completed the fencing, so that the node was known to be off.
+    /// True if the node was then known to be off.
     #[serde(default)]
     pub fenced: bool,
     /// True if the device reported success.
     pub done: bool,
-    /// The device's response.
+    /// The device's output.
     #[serde(rename = "said")]
     pub response: String,
-    /// The time since the command ended, in milliseconds.
+    /// How long ago the command ended, in milliseconds.
     pub ago_ms: u64,
-    /// The duration of the command, in milliseconds.
+    /// How long the command took, in milliseconds.
     pub took_ms: u64,
 }
 
@@ -198,16 +215,18 @@ pub struct EpochStatus {
     pub name: String,
     /// The voters of the epoch.
     pub voters: Vec<String>,
-    /// The permit with which a node of a pair began this epoch without its peer; `None` if the epoch began normally.
+    /// The permit under which one node continues alone.
+    ///
+    /// The value is `None` if the epoch began normally.
     pub permit: Option<String>,
 }
 
 /// The latest change to the cluster state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LastChange {
-    /// Wall time, milliseconds since 1970.
+    /// The time, in milliseconds since 1970; 0 if before the daemon's start.
     pub wall_ms: u64,
-    /// A description of the change.
+    /// The text that describes the change.
     pub text: String,
 }
 
@@ -216,43 +235,56 @@ pub struct LastChange {
 pub struct NodeView {
     /// The node's name.
     pub name: String,
-    /// The state of the node's daemon, as the reporting node sees it.
+    /// The daemon's state; `one-way` if it does not receive this node's heartbeats.
     pub state: NodeState,
     /// True if the node is a member.
     pub online: bool,
-    /// True if the node's resources may still be active, or if the node has reported a recovery that is not confirmed.
+    /// True if a lost node may still run resources.
+    ///
+    /// The value is also true if the node has reported a recovery that is not confirmed.
     pub unclean: bool,
-    /// True if an operator has put the node into standby.
+    /// True if the node is drained.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub standby: bool,
-    /// True if the node is in quarantine.
+    /// True if the node is quarantined.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub quarantined: bool,
-    /// True if the node only votes and runs no resources.
+    /// True if the node is a witness.
+    ///
+    /// A witness only votes, and runs no resources.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub witness: bool,
-    /// True if the node is offline because hearthd was stopped cleanly.
+    /// True if hearthd was shut down cleanly.
+    ///
+    /// The node is then offline.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub shut_down: bool,
-    /// True if the node is offline because its state disk is full, failing or hanging.
+    /// True if its state disk has taken it offline.
+    ///
+    /// The disk is full, failing or hanging.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub cannot_write: bool,
-    /// True if this is the reporting node.
+    /// True if this is the local node.
     pub local: bool,
-    /// The time since the node's last heartbeat, in milliseconds; `None` for the reporting node, or if none has
-    /// arrived.
+    /// The age of its last heartbeat, in milliseconds.
+    ///
+    /// The value is `None` for the reporting node, or if none has arrived.
     pub heard_ms: Option<u64>,
-    /// The links to the node. For the reporting node, these are its own heartbeat paths.
+    /// The links to the node.
+    ///
+    /// For the reporting node, these are its own heartbeat paths.
     pub links: Vec<LinkView>,
-    /// The number of ping targets that the node reaches, and their total number.
+    /// The ping nodes, as `[reached, total]`.
     pub pings: Option<(u16, u16)>,
-    /// The virtual IPs that the node cannot serve because their interface has no carrier.
+    /// The virtual IPs whose interface has no link.
     pub unservable: Vec<String>,
-    /// The scripts and agents that are missing on the node. Groups that need them do not run there.
+    /// The missing scripts and units.
+    ///
+    /// Masked units count as missing. Groups that need them do not run there.
     #[serde(default)]
     #[serde(rename = "lacks")]
     pub missing_agents: Vec<String>,
-    /// The driver and timeout of the watchdog that the node has armed.
+    /// The driver and timeout of its armed watchdog.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watchdog: Option<String>,
     /// The reason for the node's state.
@@ -262,17 +294,23 @@ pub struct NodeView {
 /// The status of one heartbeat path to a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LinkView {
-    /// The name of the path, such as `eth0 ucast 10.0.0.2` or `ttyS0 serial`.
+    /// The name of the path.
+    ///
+    /// Examples are `eth0 ucast 10.0.0.2` and `ttyS0 serial`.
     pub name: String,
-    /// Whether the heartbeat path is working.
+    /// The state of the path.
     pub state: LinkState,
-    /// The packet loss over the last thousand packets, in thousandths.
+    /// The packets lost of the last thousand.
     pub loss_permille: u32,
-    /// The round-trip time in microseconds; `None` until it has been measured.
+    /// The round-trip time in microseconds.
+    ///
+    /// The value is `None` until it has been measured.
     pub rtt_us: Option<u64>,
     /// Jitter in microseconds.
     pub jitter_us: Option<u64>,
-    /// The reason why the link is dead or could not be opened.
+    /// Why the path is dead.
+    ///
+    /// This includes the reason why it could not be opened.
     #[serde(rename = "trouble")]
     pub error: Option<String>,
 }
@@ -282,30 +320,36 @@ pub struct LinkView {
 pub struct GroupView {
     /// The id of the group.
     pub id: String,
-    /// Whether the group is started, stopped or in transition.
+    /// The state of the group.
     pub state: RunState,
     /// The node that owns the group.
     pub node: Option<String>,
-    /// Nodes in order of preference.
+    /// The nodes in order of preference.
     pub preferred: Vec<String>,
-    /// Member ids in start order.
+    /// The resource ids, in start order.
     pub resources: Vec<String>,
-    /// The reason why the group is on that node, or on none.
+    /// The reason for the placement.
     pub reason: String,
-    /// The nodes that an operator has requested with `hearth move`, for as long as the request applies.
+    /// The targets of a `hearth move` that still applies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "asked")]
     pub requested_nodes: Vec<String>,
-    /// The group's state compared with its intended state; `None` only while the status is being built.
+    /// The health of the group.
+    ///
+    /// The health compares the state with the intended one, and is `None` only while the status is being built.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<GroupHealth>,
-    /// The alias that `name::` gives the group in haresources.
+    /// The `name::` in haresources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Up to three nodes that could take the group over now; `None` for a clone instance.
+    /// Up to three backup nodes that could take over now.
+    ///
+    /// The value is `None` for a clone instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standbys: Option<Vec<String>>,
-    /// The forecast for each node whose loss would move or stop the group, its own node first. At most eight are listed.
+    /// The forecast for up to eight node losses, its own node first.
+    ///
+    /// Only losses that would move or stop the group are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<LossView>,
 }
@@ -315,22 +359,28 @@ pub struct GroupView {
 pub struct ResourceView {
     /// The id of the resource.
     pub id: String,
-    /// The agent, such as `native:IPaddr`, `heartbeat:MailTo` or `lsb:apache2`.
+    /// The class and name, such as `lsb:apache2`.
     pub agent: String,
-    /// Whether the resource is started, stopped or in transition.
+    /// The state of the resource.
     pub state: RunState,
-    /// The node on which the resource is running or may be active.
+    /// The resource's node.
+    ///
+    /// The resource is running or may be active there.
     pub node: Option<String>,
-    /// All nodes on which the resource may be active according to the cluster state.
+    /// The nodes where it may be active.
+    ///
+    /// This is taken from the cluster state.
     pub may_be_active: Vec<String>,
     /// The id of the resource's group.
     pub group: String,
-    /// For a virtual IP, whether this node's address gate lets it answer.
+    /// This node's address gate: `open`, `shut` or `off`.
+    ///
+    /// The value is `None` unless the resource is a virtual IP.
     pub gate: Option<String>,
     /// The address of a virtual IP.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<core::net::IpAddr>,
-    /// True if the resource should be stopped, on purpose or because its clone does not need it.
+    /// True if it is disabled or a surplus clone instance.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub disabled: bool,
 }
@@ -338,11 +388,11 @@ pub struct ResourceView {
 /// The status of a ping node or ping group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PingView {
-    /// The name of the ping node or group.
+    /// The name of the ping target.
     pub name: String,
-    /// True if the target is replying to this node.
+    /// True if this node has reached it.
     pub reached: bool,
-    /// The time since the last reply, in milliseconds.
+    /// The age of its last reply, in milliseconds.
     pub heard_ms: Option<u64>,
 }
 
@@ -353,13 +403,13 @@ pub struct FailureView {
     pub resource: String,
     /// The node on which the operation failed.
     pub node: String,
-    /// The operation, such as `start`.
+    /// The action that failed.
     pub action: String,
-    /// Exit code, if there was one.
+    /// The exit code.
     pub code: Option<i32>,
-    /// The last lines of the agent's output.
+    /// The last lines of output.
     pub message: String,
-    /// The number of failures.
+    /// The count of failures.
     pub count: u32,
     /// The wall time of the latest failure, in milliseconds since 1970.
     pub wall_ms: u64,
@@ -367,8 +417,9 @@ pub struct FailureView {
     /// sends the status.
     #[serde(skip)]
     pub reported_ms: Option<u64>,
-    /// The time in milliseconds until the failure expires unless it recurs (`failure_timeout`); `None` if it counts
-    /// until it is cleared.
+    /// The time until `failure_timeout`, in milliseconds.
+    ///
+    /// The value is `None` if the failure counts until it is cleared. A new failure restarts the timeout.
     #[serde(default)]
     #[serde(rename = "forgotten_in_ms")]
     pub expires_in_ms: Option<u64>,
@@ -379,7 +430,7 @@ pub struct FailureView {
 pub struct WaitingAddressView {
     /// The id of the resource.
     pub resource: String,
-    /// The reason why the address cannot be added yet.
+    /// The reason for waiting.
     pub reason: String,
 }
 

@@ -13,32 +13,35 @@ use serde::{Deserialize, Serialize};
 pub struct AvailabilityView {
     /// The id of the group.
     pub group: String,
-    /// The time at which this node began to observe the group, in milliseconds since 1970. If the day, month or year
-    /// began earlier, its availability covers only the time since then.
+    /// The start of the observation, in milliseconds since 1970.
+    ///
+    /// If the day, month or year began earlier, its availability covers only the time since then.
     pub since_ms: u64,
-    /// The fraction of the last day in which the group was running, from 0 to 1.
+    /// The last day's availability, from 0 to 1.
     pub day: f64,
-    /// The fraction of the last 30 days in which the group was running.
+    /// The same for 30 days.
     pub month: f64,
-    /// The fraction of the last 365 days in which the group was running.
+    /// The same for 365 days.
     pub year: f64,
-    /// The latest outages, including planned moves, newest first.
+    /// The last five, including moves, newest first.
     pub outages: Vec<OutageView>,
 }
 
 /// A period in which a group was not running.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct OutageView {
-    /// The start of the outage, in milliseconds since 1970.
+    /// The start, in milliseconds since 1970.
     pub from_ms: u64,
-    /// The duration in milliseconds; `None` if the outage has not ended.
+    /// The duration in milliseconds; `None` while it lasts.
     pub took_ms: Option<u64>,
     /// The cause of the outage.
     pub cause: String,
-    /// The move that ended the outage, if a fault forced the group to another node.
+    /// Present if a fault moved the group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover: Option<FailoverView>,
-    /// True if the cluster had no DC during a part of the outage, so that its times are estimates.
+    /// True if the times are estimates.
+    ///
+    /// The cluster had no DC during a part of the outage.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_estimate: bool,
 }
@@ -46,9 +49,9 @@ pub struct OutageView {
 /// The nodes between which a group has moved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailoverView {
-    /// The node that the group has left.
+    /// The node that the group moved from.
     pub from: String,
-    /// The node that took over.
+    /// The node that the group moved to.
     pub to: String,
 }
 
@@ -57,11 +60,13 @@ pub struct FailoverView {
 pub struct MoveView {
     /// The id of the group.
     pub group: String,
-    /// The node that took over.
+    /// The node that the group moved to.
     pub to: String,
     /// The outage.
     pub outage: OutageView,
-    /// The parts of the outage with their durations in milliseconds: `detect`, `fence`, `decide`, `stop` and `start`.
+    /// `[name, ms]` for `detect`, `fence`, `decide`, `stop` and `start`.
+    ///
+    /// Only the phases that occurred are listed, and none for an estimate.
     pub phases: Vec<(String, u64)>,
 }
 

@@ -12,11 +12,15 @@ pub struct ReplicationView {
     pub resource: String,
     /// The label of its group.
     pub group: String,
-    /// The node on which the primary is running.
+    /// The node of the primary.
     pub primary: Option<String>,
-    /// The addresses at which replicas reach the primary. The list is empty on the primary itself.
+    /// The primary's addresses; empty on the primary.
+    ///
+    /// Replicas reach the primary there.
     pub primary_hosts: Vec<String>,
-    /// The nodes that have a copy, in the order of ha.cf.
+    /// The nodes that have a copy.
+    ///
+    /// The list is in the order of ha.cf.
     pub nodes: Vec<ReplicaView>,
 }
 
@@ -27,10 +31,14 @@ pub struct ReplicaView {
     pub node: String,
     /// The state of its server.
     pub state: ServerState,
-    /// True if the node has every acknowledged write.
+    /// True if it has every acknowledged write.
     pub in_sync: bool,
-    /// The approximate amount of log that a connected replica has not stored yet.
+    /// The replica's approximate lag in bytes.
+    ///
+    /// This is the amount of log that a connected replica has not stored yet.
     pub lag_bytes: Option<u64>,
-    /// The reason why the server cannot do its duty.
+    /// The server's problem.
+    ///
+    /// The text gives the reason why the server cannot do its duty.
     pub problem: Option<String>,
 }

@@ -76,11 +76,13 @@ macro_rules! state_type {
 state_type! {
     /// The health of the whole cluster.
     Health {
-        /// Everything that should run is running, and no fault threatens a failover.
+        /// Everything is running and protected.
+        ///
+        /// No fault threatens a failover.
         Ok = "ok",
-        /// The services are running, but one more fault may cause an outage.
+        /// A group is changing, or one more fault may cause an outage.
         Degraded = "degraded",
-        /// Something that should run is not running.
+        /// Something that should run is down.
         Failed = "failed",
     }
 }

@@ -146,15 +146,15 @@ impl Cluster {
         self.writes.is_slow = is_slow;
         // The peers should learn of this at once, so that another node can lead and nothing is assigned to this one.
         fx.heartbeat_now = true;
-        let (name, severity, text) = if is_slow {
+        let (severity, name, text) = if is_slow {
             let problem = match is_overdue {
                 true => format!("A write to the state disk has been pending for {} ms", timeout.as_millis()),
                 false => "A test write to the state disk is hanging".to_owned(),
             };
             let text = format!("{problem}. Until it completes, this node cannot start resources or make decisions.");
-            (DISK_SLOW, Severity::Warning, text)
+            (Severity::Warning, DISK_SLOW, text)
         } else {
-            (DISK_RECOVERED, Severity::Info, "The state disk is completing writes again.".to_owned())
+            (Severity::Info, DISK_RECOVERED, "The state disk is completing writes again.".to_owned())
         };
 
         // This event has an external cause, and is not the cause of the other events of this input.

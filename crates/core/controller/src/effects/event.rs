@@ -49,6 +49,7 @@ pub struct Event {
     /// The importance of the event.
     pub severity: Severity,
     /// The stable name in kebab case, such as `node-died`, on which scripts and tests can match.
+    /// [`hearth_api::event_names`] describes each name.
     pub name: String,
     /// The resource, group or node that the event is about.
     pub subject: String,

@@ -104,6 +104,16 @@ fn print_json(
     options: &ChangeOptions,
 ) -> Result<(), CliError> {
     let notes = [&preview.warnings[..], &preview.failover, &preview.plan.assumptions, &preview.notes].concat();
+    // JSON of `hearth apply --json`
+    // * `changed`: False if the cluster already runs these files.
+    // * `version`: The installed version, or null.
+    // * `nodes`: The online nodes; `offline` lists the others.
+    // * `copies`: Further files that the nodes receive.
+    // * `steps`: The stages of a change that needs two.
+    // * `plan`: The actions on resources.
+    // * `pauses`: The groups that will be interrupted.
+    // * `restart_needed`: True if hearthd must be restarted.
+    // * `problem`: Why the plan was not reached, or null.
     let value = serde_json::json!({
         "changed": review.has_changes,
         "dry_run": options.dry_run,

@@ -15,6 +15,7 @@ pub(crate) fn show_history(socket: &Path, options: &HistoryOptions, style: &Outp
     let versions = &cluster.history.versions;
     let text = match options.version {
         Some(number) => version_diff(&cluster, cluster.history.version(number)?)?,
+        // JSON of `hearth history --json`
         None if options.json => format!("{:#}\n", serde_json::json!({ "versions": versions })),
         None if versions.is_empty() => "There are no versions yet. The first change begins the history.\n".to_owned(),
         None => version_table(versions, style),

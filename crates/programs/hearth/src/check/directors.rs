@@ -83,14 +83,17 @@ impl DirectorReport {
         let servers = self.config.balancer.as_ref().map(|balancer| &balancer.servers);
         let server_json = |server: &hearth_runtime::director::VirtualServer| {
             let real_server = |real_server: &hearth_runtime::director::RealServer| {
+                // JSON of `hearth check --json`: `directors[].virtual_servers[].real_servers[]`
                 json!({ "address": real_server.address.to_string(), "method": real_server.method.to_string(), "weight": real_server.weight,
                         "check": real_server.check.kind.to_string() })
             };
+            // JSON of `hearth check --json`: `directors[].virtual_servers[]`
             json!({ "service": server.service.to_string(), "scheduler": server.scheduler,
                     "real_servers": server.servers.iter().map(real_server).collect::<Vec<_>>(),
                     "fallback": server.fallback.as_ref().map(|fallback| fallback.address.to_string()) })
         };
 
+        // JSON of `hearth check --json`: `directors[]`
         json!({
             "file": self.name, "usable": servers.is_some(), "errors": self.config.errors(), "warnings": self.group_warnings,
             "virtual_servers": servers.map_or_else(Vec::new, |servers| servers.iter().map(server_json).collect()),

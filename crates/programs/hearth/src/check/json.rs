@@ -1,5 +1,4 @@
-//! `hearth check --json`: the parsed configuration and its diagnostics, for programs. docs/reference/cli.md describes
-//! the members.
+//! `hearth check --json`: the parsed configuration and its diagnostics, for programs.
 
 use super::forecast::Forecast;
 use super::{fault, interpretation};
@@ -26,6 +25,8 @@ pub(super) fn render_check_json(
     let forecast = config.map(Forecast::new);
     let config_and_forecast = config.zip(forecast.as_ref());
 
+    // JSON of `hearth check --json`
+    // * `usable`: If false, hearthd would reject the files, and `complaints` explains why.
     let value = json!({
         "schema": SCHEMA_VERSION,
         "directory": directory.display().to_string(),
@@ -57,6 +58,8 @@ fn cluster_list(cluster: Option<&ClusterConfig>, extract: impl Fn(&ClusterConfig
 
 fn diagnostic_json(sources: &Sources, diagnostic: &Diagnostic) -> Value {
     let (line, column) = files::line_and_column(sources, diagnostic).unzip();
+    // JSON of `hearth check --json`: `complaints[]`
+    // * `fix`: A replacement text.
     json!({
         "level": diagnostic.level.name(), "code": diagnostic.code, "file": diagnostic.file.name(), "line": line, "column": column,
         "text": diagnostic.title, "help": diagnostic.help, "fix": diagnostic.fix,
@@ -64,12 +67,14 @@ fn diagnostic_json(sources: &Sources, diagnostic: &Diagnostic) -> Value {
 }
 
 fn nodes_json(config: &Config) -> Vec<Value> {
+    // JSON of `hearth check --json`: `nodes[]`
     let node = |name: &NodeName| json!({ "name": name.as_str(), "witness": config.resources.is_witness(name) });
     config.cluster.nodes.iter().map(node).collect()
 }
 
 fn ping_json(target: &PingTarget) -> Value {
     let addresses: Vec<String> = target.addresses.iter().map(ToString::to_string).collect();
+    // JSON of `hearth check --json`: `pings[]`
     json!({ "name": target.name, "addresses": addresses })
 }
 
@@ -77,9 +82,13 @@ fn group_json(config: &Config, forecast: &Forecast<'_>, group: &GroupSpec, syste
     let placement = forecast.placement(group).unwrap_or_else(|| interpretation::haresources_placement(config, group));
     let nodes: Vec<&str> = placement.nodes.into_iter().map(NodeName::as_str).collect();
     let resource = |resource: &hearth_types::ResourceSpec| {
+        // JSON of `hearth check --json`: `groups[].resources[]`
+        // * `does`: A description.
         json!({ "id": resource.id.as_str(), "agent": resource.qualified_agent_name(),
                 "does": interpretation::describe_resource(resource, system) })
     };
+    // JSON of `hearth check --json`: `groups[]`
+    // * `nodes`: In order of preference.
     json!({
         "id": group.id.as_str(), "nodes": nodes,
         "fails_back": placement.fails_back,
@@ -90,6 +99,9 @@ fn group_json(config: &Config, forecast: &Forecast<'_>, group: &GroupSpec, syste
 fn device_json(device: &FenceDevice) -> Value {
     let parameters: Vec<String> =
         device.params.iter().map(|(name, value)| hearth_config::display_parameter(name, value)).collect();
+    // JSON of `hearth check --json`: `fence_devices[]`
+    // * `told`: The parameters.
+    // * `usable_by`: One node, or null for all.
     json!({
         "name": device.name, "program": device.program, "told": parameters,
         "nodes": device.targets.keys().map(NodeName::as_str).collect::<Vec<_>>(),
@@ -101,6 +113,8 @@ fn faults_json(config: &Config, forecast: &Forecast<'_>) -> Vec<Value> {
     let all_groups = || config.resources.groups.iter().map(|group| group.id.to_string()).collect::<Vec<_>>();
     let fault = |outcome: fault::FaultOutcome| {
         let groups = if outcome.groups.is_empty() { all_groups() } else { outcome.groups };
+        // JSON of `hearth check --json`: `faults[]`
+        // * `served`: True if the service would survive without an operator.
         json!({ "fault": outcome.fault.as_str(), "served": outcome.is_automatic, "text": outcome.text,
                 "groups": groups })
     };

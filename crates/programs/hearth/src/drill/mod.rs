@@ -403,6 +403,13 @@ fn confirm_drill(plan: &str, options: &DrillOptions) -> Result<(), CliError> {
 fn results_json(status: &Status, group: &GroupView, outcomes: &[StepOutcome]) -> Value {
     let step = |outcome: &StepOutcome| {
         let StepOutcome { step, text, waited_ms, failure_reason, is_measured_on_owner, note, measurements } = outcome;
+        // JSON of `hearth drill --json`: `steps[]`
+        // * `step`: `move`, `back`, `cable`, `kill`, `fence` (a device test) or `fenced`.
+        // * `waited_ms`: The longest wait of a client.
+        // * `trouble`: Why the step failed, or null.
+        // * `measured_on_owner`: True if the owner measured part of the wait.
+        // * `device_ms`?: The duration of the fence.
+        // * `back_ms`?: The time until the fenced node rejoined.
         let mut step_json =
             json!({"step": step, "text": text, "waited_ms": waited_ms, "trouble": failure_reason, "note": note});
         step_json["measured_on_owner"] = json!(is_measured_on_owner);
@@ -410,6 +417,11 @@ fn results_json(status: &Status, group: &GroupView, outcomes: &[StepOutcome]) ->
         step_json
     };
     let steps: Vec<Value> = outcomes.iter().map(step).collect();
+    // JSON of `hearth drill --json`
+    // * `seen_by`: This node.
+    // * `port`: The probed port.
+    // * `served`: False if the port was closed.
+    // * `measured_from`: The measuring nodes.
     json!({"schema": 1, "wall_ms": status.wall_ms, "cluster": status.cluster, "group": group.id, "seen_by": status.local, "steps": steps})
 }
 

@@ -51,8 +51,10 @@ pub(super) fn run(
     let is_ready = |groups: &Vec<GroupReadiness>| groups.iter().all(|group| group.failure().is_none());
     let passed = results.iter().all(|(_, tested)| tested.as_ref().is_ok_and(is_ready));
     if json {
+        // JSON of `hearth drill --dry-run --json`: `nodes[]`
         let describe = |(node, tested): &NodeResults<'_>| json!({ "name": node.name, "groups": tested.as_deref().unwrap_or_default(), "error": tested.as_ref().err() });
         let nodes: Vec<_> = results.iter().map(describe).collect();
+        // JSON of `hearth drill --dry-run --json`
         write_stdout(&format!("{:#}\n", json!({ "schema": 1, "passed": passed, "nodes": nodes })))?;
     } else {
         write_stdout(render_results(status, &results, style).text())?;

@@ -175,6 +175,8 @@ fn render_table(rows: &[ClusterRow], style: &OutputStyle) -> String {
 }
 
 fn render_json(rows: &[ClusterRow]) -> String {
+    // JSON of `hearth status --all-clusters --json`: `[]`
+    // * `health`: `unknown` if no node responded.
     let row = |row: &ClusterRow| serde_json::json!({"cluster": row.name, "node": row.host, "health": row.health, "summary": row.summary});
     format!("{:#}\n", serde_json::Value::from(rows.iter().map(row).collect::<Vec<_>>()))
 }

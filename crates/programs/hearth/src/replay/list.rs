@@ -19,6 +19,7 @@ pub(super) fn run(
     let reason = ReadError::OtherRelease(sanitize(&head.version).into());
     let note = format!("{}: {reason}", options.file.display());
     if options.compare {
+        // JSON, not in the manual: some of the members of a comparison.
         let result = json!({ "schema": 1, "node": head.node.as_str(), "incarnation": head.incarnation.to_string(),
                              "version": head.version, "inputs": 0, "agrees": false, "differs_at": null });
         write_stdout(&if options.json { format!("{result}\n") } else { format!("Not compared: {note}.\n") })?;
@@ -46,6 +47,7 @@ pub(super) fn run(
         let (kind, content) = match record.map_err(to_cli_error)? {
             StoredRecord::Head(StoredHead { version, node, incarnation, at, wall_ms, .. }) => {
                 (now, wall_reference) = (at, (at, wall_ms));
+                // JSON, not in the manual: the `content` of a record, which is internal.
                 ("head", json!({ "version": version, "node": node.as_str(), "incarnation": incarnation.to_string() }))
             }
             StoredRecord::Input { at, bytes, .. } => {
@@ -56,12 +58,14 @@ pub(super) fn run(
                 (now, wall_reference) = (at, (at, wall_ms));
                 ("clock", Value::Null)
             }
+            // JSON, not in the manual: the `content` of a record, which is internal.
             StoredRecord::Gap(inputs) => ("gap", json!({ "missing": inputs })),
             StoredRecord::End => ("end", Value::Null),
         };
 
         let wall_ms = wall_reference.1.saturating_add(now.since(wall_reference.0).as_millis() as u64);
         let line = if options.json {
+            // JSON, not in the manual: a stored record of another release, which is listed for debugging.
             json!({ "wall_ms": wall_ms, "at_ns": now.0, "record": kind, "content": content }).to_string()
         } else {
             let time = clock::local_time(wall_ms, &style.zone);

@@ -206,9 +206,17 @@ impl ReplayPrinter<'_> {
                 return Ok(String::new());
             }
             let mismatch = self.first_mismatch.as_ref().map(|step| {
+                // JSON of `hearth replay --compare --json`: `differs_at`
+                // * `told`: The input.
+                // * `orders`: The outputs.
                 json!({ "input": step.input_number, "at_ns": step.at.0, "wall_ms": replay.wall_ms(step.at),
                         "told": describe::input(&step.input), "orders": describe::outputs(&step.outputs) })
             });
+            // JSON of `hearth replay --compare --json`
+            // * `missing`: The number of lost inputs.
+            // * `cut`: True if the recording ends within a write.
+            // * `ended`: True after a clean shutdown.
+            // * `agrees`: True if the decisions were the same.
             let value = json!({
                 "schema": 1, "node": head.node.as_str(), "incarnation": head.incarnation.to_string(),
                 "version": head.version, "inputs": self.input_count, "missing": replay.missing_inputs(), "cut": replay.is_truncated(),

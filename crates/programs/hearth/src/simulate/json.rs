@@ -34,11 +34,21 @@ pub(super) fn render_simulation_json(
     };
 
     let diagnostics = file.diagnostics.iter().map(|(line, column, diagnostic)| {
+        // JSON of `hearth simulate --json`: `complaints[]`
         json!({ "level": diagnostic.level.name(), "code": diagnostic.code, "line": line, "column": column, "title": diagnostic.title, "help": diagnostic.advice() })
     });
     let unsupported = file.unsupported_by_hearthd();
+    // JSON of `hearth simulate --json`: `hearthd.not_yet[]`
     let unsupported_json = unsupported.iter().map(|(line, text)| json!({ "line": line, "text": text }));
 
+    // JSON of `hearth simulate --json`
+    // * `situation`: `first-start`, `node-lost` or `failed-twice`.
+    // * `placement`: The role of each resource on each node.
+    // * `at_rest`: False if the actions never ended.
+    // * `hearthd.runs_it`: False if hearthd does not support the lines in `not_yet`.
+    // * `lost`?: The lost node.
+    // * `resource`?: The failed resource.
+    // * `steps`?: The steps of its recovery.
     let mut object = json!({
         "file": file.name,
         "situation": situation,
@@ -57,6 +67,7 @@ pub(super) fn render_simulation_json(
     if let Some(resource) = &options.failed {
         let steps = outcome.failures.iter().map(|failure| {
             let failed = format!("monitor of {resource} on {}", failure.node);
+            // JSON of `hearth simulate --json`: `steps[]`
             json!({ "failed": failed, "placement": placement_json(&failure.placement), "actions": steps_json(&failure.steps) })
         });
         object["steps"] = steps.collect();

@@ -20,16 +20,22 @@ const SHELL_LIBRARY: &str = "shellfuncs";
 pub struct Agent {
     /// The name to write in the configuration.
     pub name: String,
-    /// `native`, `heartbeat`, `lsb`, `ocf`, `systemd` or `stonith`.
+    /// The agent's class.
+    ///
+    /// The classes are `native`, `heartbeat`, `lsb`, `ocf`, `systemd` and `stonith`.
     pub class: &'static str,
-    /// The agent's file, or `None` if hearthd implements the agent.
+    /// The path of the agent's file.
+    ///
+    /// The value is `None` if hearthd implements the agent.
     pub path: Option<PathBuf>,
 }
 
 /// The documentation of an agent.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct AgentInfo {
-    /// The agent's description, or the opening comment of a script.
+    /// The agent's description.
+    ///
+    /// For a script, this is its opening comment.
     pub description: String,
     /// The agent's named parameters.
     pub parameters: Vec<AgentParameter>,
@@ -38,11 +44,11 @@ pub struct AgentInfo {
 /// A named parameter of an agent.
 #[derive(Clone, Debug, Serialize)]
 pub struct AgentParameter {
-    /// The name under which the parameter is set in the configuration.
+    /// The parameter's name in the configuration.
     pub name: String,
-    /// True if the parameter must be set.
+    /// True if the parameter is required.
     pub required: bool,
-    /// The value that applies if the parameter is not set.
+    /// The parameter's default value.
     pub default: Option<String>,
     /// The parameter's description from the agent's metadata.
     pub description: String,
