@@ -28,7 +28,7 @@ fn rank_at(text: &str) -> Option<usize> {
 
 /// Returns the name and rank of each event that the controller emits.
 ///
-/// Wherever an event is created, its name follows its severity. If one of the two is a variable, its values are taken
+/// The name of an event follows its severity in the code. If one of the two is a variable, its values are taken
 /// from the preceding `let`.
 fn controller_events(source: &str) -> Vec<(&str, usize)> {
     let (code, mut events) = (extract_code(source), Vec::new());

@@ -1,6 +1,6 @@
 //! Reads the fields of a struct or the variants of an enum, with their doc comments and attributes.
 //!
-//! It relies on the layout that rustfmt gives them, so that the checks need no parser.
+//! The reader relies on the layout that rustfmt gives them, so that the checks need no parser.
 
 use crate::source::{extract_code, next_block};
 

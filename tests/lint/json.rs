@@ -2,7 +2,7 @@
 //!
 //! The members of a serialised type are its fields, and the meaning of each is the first paragraph of its doc comment.
 //! The members of an object in `json!` are its keys, and a comment before the macro names the command and the path.
-//! It explains the members that need it, and all those that are added later. `?` marks a member that may be absent:
+//! The comment explains the members that need it, and all that are added later. `?` marks one that may be absent:
 //!
 //! ```text
 //! // JSON of `hearth check --json`: `groups[]`
