@@ -17,7 +17,7 @@ const MOVE_HELP: &str = "Examples:
   hearth move --back         move every group back to its preferred node
 
 The command waits until the groups are running. They can still fail over to the node that they have left; `hearth node \
-    standby` keeps a node empty. `hearth clear` ends a move.";
+    drain` keeps a node empty. `hearth clear` ends a move.";
 
 const CLEAR_HELP: &str = "Once the cause of a failure is fixed, clear it, so that Hearth may start the resource again \
     where it failed. This also ends a move of the resource's group. The name of a node ends that node's quarantine.";
