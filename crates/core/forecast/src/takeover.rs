@@ -53,9 +53,11 @@ pub(crate) enum TakeoverOutcome {
     },
 }
 
-/// Returns the cluster state after an operator has confirmed that a node is off.
+/// Returns the cluster state after an operator has confirmed that a node is off. The state may lack the node, because a new
+/// cluster has not been configured yet, or because the node has been removed.
 pub(crate) fn state_after_confirm_off(state: &ClusterState, node: &NodeName) -> ClusterState {
-    let (mut after, generation) = (state.clone(), state.nodes[node].generation);
+    let mut after = state.clone();
+    let Some(generation) = state.nodes.get(node).map(|node| node.generation) else { return after };
     try_apply(&mut after, &Entry::Lost { node: node.clone(), generation });
 
     let up_to_index = after.applied;

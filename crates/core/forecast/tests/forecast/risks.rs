@@ -1,7 +1,8 @@
 //! The difference between a risk that the operator has chosen and one that a fault causes.
 
 use crate::host;
-use hearth_forecast::{HealthyPreview, Risk};
+use hearth_forecast::dry_run::InitialState;
+use hearth_forecast::{HealthyPreview, Risk, groups_stranded_without, groups_without_other_node};
 
 /// Returns the risk of a resource on node a, if an agent has set this attribute on node b.
 fn risk_with(constraint: &str, (name, value): (&str, &str)) -> Option<Risk> {
@@ -37,4 +38,14 @@ fn a_replicated_database_fails_over_without_a_fence() {
     assert_eq!(preview.node_of(&config.resources.groups[0].id), config.cluster.nodes.first());
     let forecast = preview.forecast();
     assert_eq!(Vec::from_iter(forecast.risks().map(|(.., risk)| risk)), Vec::<&Risk>::new());
+}
+
+/// Harm: hearthd dies at its first start, because a large configuration takes a while to reach the cluster state.
+#[test]
+fn a_node_that_the_cluster_state_lacks_strands_no_group() {
+    let config = host::parse_crm("primitive web ocf:site:web\n").config.unwrap();
+    let InitialState { cluster_state, view } = InitialState::empty(&[]);
+    let node = &config.cluster.local;
+    assert!(groups_without_other_node(&config.cluster, &cluster_state, &view, node).is_empty());
+    assert!(groups_stranded_without(&cluster_state, &view, node).is_empty());
 }
