@@ -2,7 +2,8 @@
 
 use crate::host;
 use hearth_forecast::HealthyPreview;
-use hearth_forecast::dry_run::{DryRunEvent, InitialState, dry_run};
+use hearth_forecast::dry_run::{DryRunEvent, InitialState, Simulation, dry_run};
+use hearth_model::Role;
 use hearth_types::NodeName;
 
 /// Harm: each time the only instance reports its score, it is moved to another node.
@@ -31,4 +32,23 @@ fn the_preview_follows_a_chain_of_promotions_to_its_end() {
     let config = host::parse_crm(&crm).config.expect("the configuration is valid");
     let preview = HealthyPreview::offline(&config).with_nodes(&config.cluster.nodes).settled();
     assert!(preview.node_of(&"c4:promoted".into()).is_some());
+}
+
+/// Returns the nodes on which `db` is promoted, if its agent gives b a low score and c a high one.
+fn promoted_nodes(crm: &str, score_of_a: &str) -> Vec<String> {
+    let mut simulation = Simulation::new(&hearth_crm::read(crm).0, &["a", "b", "c"].map(String::from), None);
+    simulation.set_promotion_scores("db", &[("a", score_of_a), ("b", "5"), ("c", "1000")]).expect("known names");
+    simulation.settle();
+    let instances = simulation.placement().into_iter().filter(|(name, _)| name == "db").flat_map(|(_, nodes)| nodes);
+    instances.filter(|(_, instance)| instance.role == Role::Promoted).map(|(node, _)| node).collect()
+}
+
+/// Harm: the primary is demoted because a replica has lost its score, although its dependents can run nowhere.
+#[test]
+fn the_preferences_behind_a_banned_dependent_do_not_outweigh_the_scores() {
+    let crm = "primitive db Dummy\nms dbs db\nprimitive ip Dummy\nprimitive app Dummy\ngroup g ip\nlocation l app 20: b\n\
+               colocation c1 inf: g dbs:Promoted\ncolocation c2 inf: app g\nlocation never ip rule -inf: defined #uname\n";
+    for score_of_a in ["5", "-1"] {
+        assert_eq!(promoted_nodes(crm, score_of_a), ["c"], "with the score {score_of_a} on a");
+    }
 }

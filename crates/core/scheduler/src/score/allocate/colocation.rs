@@ -305,7 +305,12 @@ fn add_scaled_scores(row: &[i32], other_scores: &[i32], factor: f32, only_positi
         *merged = match only_positive && sum < 0 {
             _ if *score == SUPPRESSED_SCORE || (factor < 0.0 && *other_score < 0) => *score,
             true if *score > 0 => SUPPRESSED_SCORE,
-            true if *score == 0 => 0,
+            // The node stays allowed, but the dependent cannot use it. If it counted, an instance that loses its promotion
+            // score would make a dependent that runs nowhere level the scores of the others.
+            true if *score == 0 => {
+                *merged = 0;
+                continue;
+            }
             _ => sum,
         };
         best = best.max(*merged);
