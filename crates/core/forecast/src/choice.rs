@@ -2,7 +2,7 @@
 //!
 //! Only the configuration counts as a choice. An attribute that an agent sets and a ban that a command has left behind do not.
 
-use crate::{ForecastInputs, HealthyPreview};
+use crate::{ForecastInputs, HealthyPreview, ModelCache};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use hearth_model::{CompiledModel, Constraint, LocationPreference, Model, Rule, RuleScore, Rules, Score};
@@ -13,12 +13,12 @@ const BAN_PREFIX: &str = "cli-ban-";
 
 impl ForecastInputs<'_> {
     /// Returns the groups that could not run without `lost`, even if all other nodes were healthy.
-    pub(crate) fn groups_confined_to(&self, lost: &NodeName) -> BTreeSet<GroupId> {
+    pub(crate) fn groups_confined_to(&self, lost: &NodeName, cache: &ModelCache) -> BTreeSet<GroupId> {
         let (state, model) = (self.cluster_state, &self.view.model);
-        let model = CompiledModel::new(
-            Rules::new(lasting_choices(model.rules.scored_model()), 0),
-            model.failure_policy.clone(),
-        );
+        let compile = || {
+            CompiledModel::new(Rules::new(lasting_choices(model.rules.scored_model()), 0), model.failure_policy.clone())
+        };
+        let model = cache.lasting_model.get_or_init(compile).clone();
         let others = state.node_order.iter().filter(|node| *node != lost);
         let healthy = HealthyPreview::new(self.settings, &state.model, model).with_nodes(others).settled();
 

@@ -22,11 +22,13 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use alloc::{format, vec};
+use core::cell::OnceCell;
 use hearth_api::LossView;
 use hearth_cib::ClusterState;
 use hearth_config::ClusterConfig;
+use hearth_model::CompiledModel;
 use hearth_model::graph::NodeCheck;
-use hearth_scheduler::{Destination, DestinationBlocker, LiveView, Obstacle, destinations};
+use hearth_scheduler::{Destination, DestinationBlocker, DestinationSearch, LiveView, Obstacle, destinations};
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
 pub use change::groups_stranded_by;
@@ -53,6 +55,14 @@ pub struct ForecastInputs<'a> {
     pub peer_has_own_devices: bool,
     /// True if a node loses only its daemon and still answers on the network, and false if it loses power.
     pub is_host_up: bool,
+}
+
+/// The results that depend only on the resources and constraints, so that the losses of all nodes can share them.
+#[derive(Default)]
+struct ModelCache {
+    search: DestinationSearch,
+    /// The model without bans and other temporary choices.
+    lasting_model: OnceCell<CompiledModel>,
 }
 
 /// The effect of the loss of one node on one group.
@@ -145,7 +155,9 @@ pub fn groups_without_other_node<'a>(
     };
     let stranded = groups.filter(is_stranded).map(|(group, _)| group);
     stranded
-        .filter(|group| !confined.get_or_insert_with(|| inputs.groups_confined_to(node)).contains(&group.id))
+        .filter(|group| {
+            !confined.get_or_insert_with(|| inputs.groups_confined_to(node, &ModelCache::default())).contains(&group.id)
+        })
         .collect()
 }
 
@@ -158,10 +170,14 @@ fn destinations_without(state: &ClusterState, view: &LiveView, node: &NodeName) 
 impl ForecastInputs<'_> {
     /// Computes the forecast for the groups that have a node. It costs one placement for each node that runs anything.
     pub fn forecast(&self) -> Forecast {
+        self.forecast_with(&ModelCache::default())
+    }
+
+    fn forecast_with(&self, cache: &ModelCache) -> Forecast {
         let state = self.cluster_state;
         let mut groups = vec![Vec::new(); state.model.groups.len()];
         for node in state.node_order.iter().filter(|node| state.is_admitted(node) && self.view.alive.contains(*node)) {
-            for (index, loss) in self.group_losses(node) {
+            for (index, loss) in self.group_losses(node, cache) {
                 let is_owner = self.owner(&state.model.groups[index]) == Some(node);
                 let position = if is_owner { 0 } else { groups[index].len() };
                 groups[index].insert(position, loss);
@@ -184,7 +200,7 @@ impl ForecastInputs<'_> {
     }
 
     /// Returns the groups that the loss of a node would affect, by their indices.
-    fn group_losses(&self, lost: &NodeName) -> Vec<(usize, NodeLoss)> {
+    fn group_losses(&self, lost: &NodeName, cache: &ModelCache) -> Vec<(usize, NodeLoss)> {
         let groups = &self.cluster_state.model.groups;
         let is_enabled = |group: &GroupSpec| !self.cluster_state.overrides.enabled_members(group).is_empty();
         let running =
@@ -207,9 +223,9 @@ impl ForecastInputs<'_> {
             Some(after) => self.owner(group) == Some(lost) && after.check_no_second_owner(group, node).is_err(),
             None => true,
         };
-        let predicted = destinations(&takeover::state_after_confirm_off(self.cluster_state, lost), &view, is_held);
+        let predicted = cache.search.run(&takeover::state_after_confirm_off(self.cluster_state, lost), &view, is_held);
         let mut outcome =
-            LossOutcome { inputs: self, lost, destinations: &predicted, blocking_risk, confined_groups: None };
+            LossOutcome { inputs: self, cache, lost, destinations: &predicted, blocking_risk, confined_groups: None };
 
         // A clone survives as long as one instance in the same role does.
         let is_served = |(_, destination): &(&GroupSpec, &Destination)| destination.members > 0;
@@ -237,6 +253,7 @@ fn expected_members(state: &ClusterState, group: &GroupSpec) -> usize {
 /// The planner's result for the loss of one node.
 struct LossOutcome<'a> {
     inputs: &'a ForecastInputs<'a>,
+    cache: &'a ModelCache,
     lost: &'a NodeName,
     destinations: &'a [Destination],
     /// Why resources of the lost node may not start elsewhere.
@@ -273,7 +290,8 @@ impl LossOutcome<'_> {
             _ => {}
         }
 
-        let confined = self.confined_groups.get_or_insert_with(|| self.inputs.groups_confined_to(self.lost));
+        let confined =
+            self.confined_groups.get_or_insert_with(|| self.inputs.groups_confined_to(self.lost, self.cache));
         Some(match blocker {
             _ if !is_whole && confined.contains(&group.id) => Risk::Confined,
             Some(DestinationBlocker::Unscored(_) | DestinationBlocker::Constraints)

@@ -1,9 +1,10 @@
 //! Builds the cluster that a configuration describes, assuming that everything is healthy.
 
 use crate::takeover::{state_after_confirm_off, try_apply};
-use crate::{Forecast, ForecastInputs, Watchdog};
+use crate::{Forecast, ForecastInputs, ModelCache, Watchdog};
 use alloc::collections::BTreeMap;
 use alloc::format;
+use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{
@@ -13,7 +14,7 @@ use hearth_config::{ClusterConfig, Config};
 use hearth_model::CompiledModel;
 use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
 use hearth_scheduler::score::UnitExplanation;
-use hearth_scheduler::{Destination, LiveView, destinations, explain_scores};
+use hearth_scheduler::{Destination, DestinationBlocker, LiveView, explain_scores};
 use hearth_types::{EpochName, GroupId, GroupSpec, NodeIdentity, NodeName, ResourceModel};
 
 /// Returns the state of a fictitious cluster that no node has joined yet. All of its replicas are in sync.
@@ -34,6 +35,7 @@ pub struct HealthyPreview<'a> {
     resources: &'a ResourceModel,
     cluster_state: ClusterState,
     view: LiveView,
+    cache: Rc<ModelCache>,
     /// The attributes that each node sets when it joins.
     attributes: BTreeMap<String, String>,
 }
@@ -64,6 +66,7 @@ impl<'a> HealthyPreview<'a> {
             resources,
             cluster_state: state,
             view: LiveView { model, ..LiveView::default() },
+            cache: Rc::default(),
             attributes,
         }
     }
@@ -112,13 +115,18 @@ impl<'a> HealthyPreview<'a> {
     ///
     /// The planner's placement is final for the promotion scores that it knows, but only running instances have one.
     /// Each clone in a chain of promotions therefore takes another iteration. The iterations end when a placement
-    /// repeats.
+    /// repeats, or at once if no group can wait for a promotion or a predecessor.
     #[must_use]
     pub fn settled(mut self) -> HealthyPreview<'a> {
         let mut seen = Vec::new();
         while !seen.contains(&self.cluster_state.may_be_active) {
             seen.push(self.cluster_state.may_be_active.clone());
-            self.apply_destinations(&destinations(&self.cluster_state, &self.view, |_, _| false));
+            let destinations = self.cache.search.run(&self.cluster_state, &self.view, |_, _| false);
+            self.apply_destinations(&destinations);
+            let waits = |it: &Destination| matches!(it.blocker, Some(DestinationBlocker::Predecessor(_)));
+            if !destinations.iter().any(waits) && !self.resources.resources().any(|(_, spec)| spec.is_promoted_role()) {
+                break;
+            }
         }
         self
     }
@@ -181,7 +189,7 @@ impl<'a> HealthyPreview<'a> {
         let (cluster_state, view, peer_has_own_devices) =
             (&self.cluster_state, &self.view, settings.fencing.covers_only_peer);
         ForecastInputs { settings, cluster_state, view, watchdogs: &watchdogs, peer_has_own_devices, is_host_up }
-            .forecast()
+            .forecast_with(&self.cache)
     }
 
     /// Returns the line that `hearth status` would show for this forecast.

@@ -43,7 +43,7 @@ pub use incremental::{ComputedPlacement, IncrementalPlanner};
 pub use obstacle::{FailureEffect, Obstacle};
 pub use obstacle_search::DEFAULT_FAILURE_THRESHOLD;
 pub use provider::{ProviderStatus, is_provider_overdue};
-pub use steps::destination::{Destination, DestinationBlocker, destinations};
+pub use steps::destination::{Destination, DestinationBlocker, DestinationSearch, destinations};
 pub use steps::roles::retained_promotions;
 pub use targets::Demand;
 pub use targets::facts::promotion_score;

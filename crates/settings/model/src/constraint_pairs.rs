@@ -1,76 +1,50 @@
 //! Expands colocation and order constraints, including those with resource sets, into pairs of resources.
+//!
+//! Sets yield a quadratic number of pairs, so the caller's `resolve` looks each name up only once. A pair is left out if
+//! `resolve` returns `None` for one of its ends.
 
 use crate::model::{Action, Colocation, ConstraintMembers, Name, OrderConstraint, Role};
 use crate::score::Score;
+use alloc::vec::Vec;
 
-/// A resource that is colocated with another one, or is kept apart from it.
-pub struct ColocatedPair<'a> {
-    /// The dependent resource.
-    pub dependent: &'a Name,
-    /// The role in which the dependent is constrained; `None` for any role.
-    pub dependent_role: Option<Role>,
-    /// The resource that is placed first.
-    pub primary: &'a Name,
-    /// The role of the primary to which the colocation refers; `None` for any role.
-    pub primary_role: Option<Role>,
-}
-
-/// Two resources that an order constraint puts in sequence, identified by name.
-pub struct NamedOrderPair<'a> {
-    /// The resource that acts first.
-    pub first: &'a Name,
-    /// The action of `first`.
-    pub action: Action,
-    /// The resource that waits.
-    pub then: &'a Name,
-    /// The action of `then`.
-    pub then_action: Action,
-    /// True if any other member of the set of `first` also satisfies the order (`require-all=false`).
-    pub is_choice: bool,
+/// Calls `visit` for each combination of a resolved member of `left` and one of `right`.
+fn for_each_combination<T: Copy>(left: &[Option<T>], right: &[Option<T>], mut visit: impl FnMut(T, T)) {
+    for left in left.iter().flatten() {
+        right.iter().flatten().for_each(|right| visit(*left, *right));
+    }
 }
 
 impl Colocation {
-    /// Calls `visit` for each pair of a dependent and its primary.
+    /// Calls `visit` for each pair of a dependent and its primary, which is placed first. A role of `None` means any role.
     ///
     /// Within a sequential set, each member is colocated with the previous one, or with all earlier ones if the score
     /// is negative. Each set is colocated with the next set.
-    pub fn for_each_pair(&self, mut visit: impl FnMut(ColocatedPair<'_>)) {
+    pub fn for_each_pair<T: Copy>(
+        &self,
+        resolve: impl Fn(&Name, Option<Role>) -> Option<T>,
+        mut visit: impl FnMut(T, T),
+    ) {
         let sets = match &self.parts {
             ConstraintMembers::Pair((dependent, dependent_role), (primary, primary_role)) => {
-                let (dependent_role, primary_role) = (*dependent_role, *primary_role);
-                return visit(ColocatedPair { dependent, dependent_role, primary, primary_role });
+                let (dependent, primary) = (resolve(dependent, *dependent_role), resolve(primary, *primary_role));
+                return for_each_combination(&[dependent], &[primary], visit);
             }
             ConstraintMembers::Sets(sets) => sets,
         };
+        let resolved =
+            sets.iter().map(|set| (set, set.members.iter().map(|name| resolve(name, set.qualifier)).collect()));
+        let sets: Vec<(_, Vec<Option<T>>)> = resolved.collect();
 
-        for set in sets.iter().filter(|set| set.sequential) {
-            for (index, dependent) in set.members.iter().enumerate() {
-                let from = if self.score < Score::default() { 0 } else { index.saturating_sub(1) };
-                for primary in &set.members[from..index] {
-                    visit(ColocatedPair {
-                        dependent,
-                        dependent_role: set.qualifier,
-                        primary,
-                        primary_role: set.qualifier,
-                    });
-                }
+        for (_, members) in sets.iter().filter(|(set, _)| set.sequential) {
+            for index in 1..members.len() {
+                let from = if self.score < Score::default() { 0 } else { index - 1 };
+                for_each_combination(&members[index..=index], &members[from..index], &mut visit);
             }
         }
-
-        for pair in sets.windows(2) {
-            let dependents = if pair[0].sequential { &pair[0].members[..1] } else { &pair[0].members[..] };
-            let last = pair[1].members.len() - 1;
-            let primaries = if pair[1].sequential { &pair[1].members[last..] } else { &pair[1].members[..] };
-            for dependent in dependents {
-                for primary in primaries {
-                    visit(ColocatedPair {
-                        dependent,
-                        dependent_role: pair[0].qualifier,
-                        primary,
-                        primary_role: pair[1].qualifier,
-                    });
-                }
-            }
+        for [(set, dependents), (next, primaries)] in sets.array_windows() {
+            let dependents = if set.sequential { &dependents[..1] } else { dependents };
+            let primaries = if next.sequential { &primaries[primaries.len() - 1..] } else { primaries };
+            for_each_combination(dependents, primaries, &mut visit);
         }
     }
 
@@ -85,39 +59,33 @@ impl Colocation {
 }
 
 impl OrderConstraint {
-    /// Calls `visit` for each pair of resources that the constraint orders.
-    pub fn for_each_pair(&self, mut visit: impl FnMut(NamedOrderPair<'_>)) {
+    /// Calls `visit` for each pair of an action and one that waits for it. The flag is true if any other member of the
+    /// first action's set also satisfies the order (`require-all=false`).
+    pub fn for_each_pair<T: Copy>(
+        &self,
+        resolve: impl Fn(&Name, Action) -> Option<T>,
+        mut visit: impl FnMut(T, T, bool),
+    ) {
         let sets = match &self.parts {
             ConstraintMembers::Pair((first, action), (then, then_action)) => {
                 let action = action.unwrap_or(Action::Start);
-                let then_action = then_action.unwrap_or(action);
-                return visit(NamedOrderPair { first, action, then, then_action, is_choice: false });
+                let (first, then) = (resolve(first, action), resolve(then, then_action.unwrap_or(action)));
+                return for_each_combination(&[first], &[then], |first, then| visit(first, then, false));
             }
             ConstraintMembers::Sets(sets) => sets,
         };
+        let resolved = sets.iter().map(|set| {
+            (set, set.members.iter().map(|name| resolve(name, set.qualifier.unwrap_or(Action::Start))).collect())
+        });
+        let sets: Vec<(_, Vec<Option<T>>)> = resolved.collect();
 
-        let or_start = |action: Option<Action>| action.unwrap_or(Action::Start);
-        for set in sets.iter().filter(|set| set.sequential) {
-            for pair in set.members.windows(2) {
-                let action = or_start(set.qualifier);
-                visit(NamedOrderPair {
-                    first: &pair[0],
-                    action,
-                    then: &pair[1],
-                    then_action: action,
-                    is_choice: false,
-                });
+        for (_, members) in sets.iter().filter(|(set, _)| set.sequential) {
+            for [first, then] in members.array_windows() {
+                for_each_combination(&[*first], &[*then], |first, then| visit(first, then, false));
             }
         }
-
-        for pair in sets.windows(2) {
-            let (action, then_action, is_choice) =
-                (or_start(pair[0].qualifier), or_start(pair[1].qualifier), !pair[0].require_all);
-            for first in &pair[0].members {
-                for then in &pair[1].members {
-                    visit(NamedOrderPair { first, action, then, then_action, is_choice });
-                }
-            }
+        for [(set, firsts), (_, thens)] in sets.array_windows() {
+            for_each_combination(firsts, thens, |first, then| visit(first, then, !set.require_all));
         }
     }
 

@@ -21,7 +21,6 @@ mod score;
 
 pub use compare::NumberFormat;
 pub use compiled::CompiledModel;
-pub use constraint_pairs::{ColocatedPair, NamedOrderPair};
 pub use date::{DateExpression, DateField, DateTime, parse_date_condition};
 pub use evaluate::{built_in_attribute, is_true, parse_boolean};
 pub use health::{HealthStrategy, NodeHealth};

@@ -3,6 +3,7 @@
 use crate::{Action as ConfiguredAction, Constraint, Model, Name, OrderKind};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::cell::LazyCell;
 use serde::{Deserialize, Serialize};
 
 /// An action on a vertex.
@@ -81,7 +82,7 @@ impl Model {
     /// Returns the pairs of all order constraints, in the order of the file. A pair that names a fence device or an unknown
     /// resource is left out.
     pub fn ordered_pairs(&self) -> Vec<OrderedPair> {
-        let (positions, mut pairs) = (self.name_positions(), Vec::new());
+        let (positions, mut pairs) = (LazyCell::new(|| self.name_positions()), Vec::new());
         let end = |name: &Name, configured: ConfiguredAction| {
             let (unit, member) = *positions.get(name.text.as_str())?;
             let action = if matches!(configured, ConfiguredAction::Start | ConfiguredAction::Promote) {
@@ -99,13 +100,17 @@ impl Model {
 
         for (constraint, configured) in self.constraints.iter().enumerate() {
             let Constraint::Order(order) = configured else { continue };
-            order.for_each_pair(|named| {
-                let ends = end(named.first, named.action).zip(end(named.then, named.then_action));
-                pairs.extend(ends.map(|(first, then)| {
-                    let is_choice = named.is_choice && first.action == Action::Start && then.action == Action::Start;
-                    let choice = is_choice.then_some(constraint);
-                    OrderedPair { first, then, constraint, kind: order.kind, symmetrical: order.symmetrical, choice }
-                }));
+            order.for_each_pair(end, |first, then, is_choice| {
+                let is_choice = is_choice && first.action == Action::Start && then.action == Action::Start;
+                let choice = is_choice.then_some(constraint);
+                pairs.push(OrderedPair {
+                    first,
+                    then,
+                    constraint,
+                    kind: order.kind,
+                    symmetrical: order.symmetrical,
+                    choice,
+                });
             });
         }
 

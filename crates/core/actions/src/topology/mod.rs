@@ -308,7 +308,7 @@ impl<'a> TopologyBuilder<'a> {
                 continue;
             };
 
-            let min_instances = self.graph.min_instances(self.spec_of(other));
+            let (graph, other_spec) = (self.graph, self.spec_of(other));
             let Vertex { needs, orders, .. } = &mut self.topology.vertices[vertex];
             let (same_node, propagates, strength) = (edge.same_node, edge.propagates, edge.strength);
             let need = |count, choice| Need { vertices: vec![other], count, choice, same_node, propagates };
@@ -324,7 +324,7 @@ impl<'a> TopologyBuilder<'a> {
                     continue;
                 }
                 (Action::Start, Action::Start, EdgeStrength::Mandatory) => {
-                    needs.push(need(if same_node { 1 } else { min_instances.max(1) }, None));
+                    needs.push(need(if same_node { 1 } else { graph.min_instances(other_spec).max(1) }, None));
                 }
                 _ => {}
             }

@@ -5,6 +5,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 use core::ops::Range;
 use hearth_model::graph::Action;
 use hearth_model::{Constraint, Model, Node, OrderEnd, OrderKind, OrderedPair, PlacementUnit, Role, Score, TargetRole};
@@ -299,24 +300,22 @@ impl<'a> IndexedModel<'a> {
                         self.units[self.items[*item].unit].has_ticket = false;
                     }
                 }
-                Constraint::Colocation(colocation) => colocation.for_each_pair(|pair| {
-                    let (Some(dependent), Some(primary)) =
-                        (items.get(pair.dependent.text.as_str()), items.get(pair.primary.text.as_str()))
-                    else {
-                        return;
-                    };
-                    let role = |role: Option<Role>| role.filter(|role| *role != Role::Started);
-                    if dependent != primary && colocation.score != Score::default() {
-                        self.edges.push(ColocationEdge {
-                            dependent: *dependent,
-                            dependent_role: role(pair.dependent_role),
-                            primary: *primary,
-                            primary_role: role(pair.primary_role),
-                            weight: colocation.score.value(),
-                            constraint: Some(constraint),
-                        });
-                    }
-                }),
+                Constraint::Colocation(colocation) => colocation.for_each_pair(
+                    |name, role| Some((*items.get(name.text.as_str())?, role.filter(|role| *role != Role::Started))),
+                    |(dependent, dependent_role), (primary, primary_role)| {
+                        let (weight, constraint) = (colocation.score.value(), Some(constraint));
+                        if dependent != primary && weight != 0 {
+                            self.edges.push(ColocationEdge {
+                                dependent,
+                                dependent_role,
+                                primary,
+                                primary_role,
+                                weight,
+                                constraint,
+                            });
+                        }
+                    },
+                ),
                 Constraint::Order(_) => {}
             }
         }
@@ -343,7 +342,9 @@ impl<'a> IndexedModel<'a> {
             }
         }
 
-        self.link_colocations();
+        if !self.edges.is_empty() {
+            self.link_colocations();
+        }
     }
 
     /// Fills in the colocation lists of each item from the edges.
@@ -353,7 +354,13 @@ impl<'a> IndexedModel<'a> {
             colocations[edge.dependent].as_dependent.push(index);
             colocations[edge.primary].as_primary.push(index);
         }
-        colocations.iter_mut().for_each(|colocations| self.sort_colocations(colocations));
+        let ranks = self.colocation_ranks();
+        let sort = |colocations: &mut Colocations| {
+            // Of two colocations between the same items, the later one is applied first.
+            colocations.as_dependent.sort_by_cached_key(|index| (ranks[self.edges[*index].primary], Reverse(*index)));
+            colocations.as_primary.sort_by_cached_key(|index| (ranks[self.edges[*index].dependent], Reverse(*index)));
+        };
+        colocations.iter_mut().for_each(sort);
 
         for group in 0..self.items.len() {
             let children = self.items[group].children.clone();
@@ -364,7 +371,7 @@ impl<'a> IndexedModel<'a> {
                 let mut all = colocations[child].clone();
                 all.as_dependent.extend(inherited.as_dependent);
                 all.as_primary.extend(inherited.as_primary);
-                self.sort_colocations(&mut all);
+                sort(&mut all);
                 all
             };
 
@@ -382,9 +389,9 @@ impl<'a> IndexedModel<'a> {
         self.items.iter_mut().zip(colocations).for_each(|(item, colocations)| item.colocations = colocations);
     }
 
-    /// Sorts colocations by the item at their other end: higher priority first, then clones before groups before
-    /// primitives, then promotable clones first, then by name.
-    fn sort_colocations(&self, colocations: &mut Colocations) {
+    /// Returns the rank by which colocations with each item are sorted: higher priority first, then clones before groups
+    /// before primitives, then promotable clones first, then by name.
+    fn colocation_ranks(&self) -> Vec<usize> {
         let key = |item: usize| {
             let entry = &self.items[item];
             let unit_info = &self.units[entry.unit];
@@ -393,18 +400,13 @@ impl<'a> IndexedModel<'a> {
                 Some(_) => &unit.members[entry.members.start - unit_info.members.start].id,
                 None => unit.id(),
             };
-            (-self.priority(item), core::cmp::Reverse(entry.kind), !unit_info.promotable, name.text.as_str())
+            (-self.priority(item), Reverse(entry.kind), !unit_info.promotable, name.text.as_str())
         };
 
-        // Of two colocations between the same items, the later one is applied first.
-        let primary = |index: &usize| (key(self.edges[*index].primary), core::cmp::Reverse(*index));
-        let dependent = |index: &usize| (key(self.edges[*index].dependent), core::cmp::Reverse(*index));
-        if colocations.as_dependent.len() > 1 {
-            colocations.as_dependent.sort_by(|a, b| primary(a).cmp(&primary(b)));
-        }
-        if colocations.as_primary.len() > 1 {
-            colocations.as_primary.sort_by(|a, b| dependent(a).cmp(&dependent(b)));
-        }
+        let (mut sorted, mut ranks) = (Vec::from_iter(0..self.items.len()), vec![0; self.items.len()]);
+        sorted.sort_by_cached_key(|item| key(*item));
+        sorted.into_iter().enumerate().for_each(|(rank, item)| ranks[item] = rank);
+        ranks
     }
 
     /// Returns the primitives that one end of an order names.

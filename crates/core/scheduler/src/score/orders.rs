@@ -30,6 +30,8 @@ struct OrderPass<'a, 'b> {
     stop_reasons: Vec<Option<StopReason>>,
     /// For each top-level resource, the mandatory orders in which it comes first.
     orders_by_first: Vec<Vec<usize>>,
+    /// For each top-level resource, the orders with `require-all=false` in which it waits.
+    choices_by_then: Vec<Vec<&'a OrderedPair>>,
     queue: Vec<usize>,
     is_queued: Vec<bool>,
     /// For each top-level resource, true if a constraint prevents its promotion.
@@ -169,8 +171,10 @@ fn apply_orders(
     }
 
     let mut orders_by_first = vec![Vec::new(); indexed.units.len()];
+    let mut choices_by_then = vec![Vec::new(); indexed.units.len()];
     for (index, order) in indexed.required_orders.iter().enumerate() {
         orders_by_first[order.first.unit].push(index);
+        choices_by_then[order.then.unit].extend(order.choice.map(|_| order));
     }
 
     let queue = (0..indexed.units.len()).rev().collect();
@@ -180,6 +184,7 @@ fn apply_orders(
         running,
         stop_reasons,
         orders_by_first,
+        choices_by_then,
         queue,
         is_queued,
         is_demoted,
@@ -209,10 +214,9 @@ impl OrderPass<'_, '_> {
 
     /// Returns true if another predecessor of a `require-all=false` order is running.
     fn has_alternative(&self, order: &OrderedPair) -> bool {
-        let is_alternative = |other: &&OrderedPair| {
-            other.choice == order.choice && (other.then.unit, other.then.member) == (order.then.unit, order.then.member)
-        };
-        let mut others = self.allocator.indexed.required_orders.iter().filter(is_alternative);
+        let is_alternative =
+            |other: &&&OrderedPair| other.choice == order.choice && other.then.member == order.then.member;
+        let mut others = self.choices_by_then[order.then.unit].iter().filter(is_alternative);
         order.choice.is_some() && others.any(|other| self.is_running(other.first))
     }
 

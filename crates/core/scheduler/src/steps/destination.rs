@@ -7,10 +7,11 @@ use crate::management::management_mode;
 use crate::targets::facts::promotion_score;
 use crate::targets::{GroupTarget, predict_targets};
 use alloc::vec::Vec;
-use hearth_actions::{BlockerKind, Control, Instance, Phase};
+use core::cell::OnceCell;
+use hearth_actions::{ActionGraph, BlockerKind, Control, Instance, Phase};
 use hearth_cib::ClusterState;
-use hearth_model::graph::Management;
-use hearth_types::{GroupId, GroupSpec, NodeName};
+use hearth_model::graph::{Action, Management};
+use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
 
 /// The predicted final placement of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,21 +51,46 @@ pub fn destinations(
     view: &LiveView,
     is_held: impl Fn(&GroupSpec, &NodeName) -> bool,
 ) -> Vec<Destination> {
-    let mut planner = Planner::new(state, view);
-    planner.confirm_clean_nodes();
-    planner.targets = predict_targets(&planner.cluster_state, view).into();
-    planner.describe_nodes();
-    let groups = &state.model.groups;
-    let mut destinations: Vec<Destination> = groups.iter().map(|group| planner.destination(group, &is_held)).collect();
+    DestinationSearch::default().run(state, view, is_held)
+}
 
-    planner.exclude_unstartable_members(&mut destinations);
-    destinations
+/// Repeats [`destinations`] for states that have the same resources and constraints, and derives their relations only once.
+#[derive(Default)]
+pub struct DestinationSearch(OnceCell<ActionGraph>);
+
+impl DestinationSearch {
+    /// Returns the result of [`destinations`].
+    pub fn run(
+        &self,
+        state: &ClusterState,
+        view: &LiveView,
+        is_held: impl Fn(&GroupSpec, &NodeName) -> bool,
+    ) -> Vec<Destination> {
+        let mut planner = Planner::new(state, view);
+        planner.confirm_clean_nodes();
+        planner.targets = predict_targets(&planner.cluster_state, view).into();
+        planner.describe_nodes();
+        let mut destinations =
+            Vec::from_iter(state.model.groups.iter().map(|group| planner.destination(group, &is_held)));
+
+        let needs_predecessor = |(_, spec): (_, &ResourceSpec)| {
+            let mut awaited = view.model.graph.edges(spec).into_iter().flat_map(|edges| &edges.start);
+            spec.is_promoted_role() || awaited.any(|edge| edge.action == Action::Start)
+        };
+        if state.model.resources().any(needs_predecessor) {
+            planner.exclude_unstartable_members(
+                self.0.get_or_init(|| planner.empty_action_graph()).clone(),
+                &mut destinations,
+            );
+        }
+        destinations
+    }
 }
 
 impl Planner<'_> {
     /// Reduces each destination to the members that will have their mandatory predecessors.
-    fn exclude_unstartable_members(&self, destinations: &mut [Destination]) {
-        let (state, mut actions) = (&self.cluster_state, self.empty_action_graph());
+    fn exclude_unstartable_members(&self, mut actions: ActionGraph, destinations: &mut [Destination]) {
+        let state = &self.cluster_state;
         let groups = || state.model.groups.iter().enumerate().filter(|(_, group)| self.targets.contains_key(&group.id));
         for (index, group) in groups() {
             let Destination { node: Some(node), members, .. } = &destinations[index] else { continue };

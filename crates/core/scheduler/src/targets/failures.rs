@@ -6,7 +6,7 @@ use crate::score::{ScoringEngine, UnitPlacement};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
-use hearth_model::{Constraint, Score};
+use hearth_model::{Constraint, Name, Score};
 use hearth_types::{FailureScope, Instance, NodeName, OnFail, OpAction, ResourceId};
 
 impl PlacementContext<'_> {
@@ -68,12 +68,9 @@ impl PlacementContext<'_> {
         let mut direct: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for constraint in &self.model.constraints {
             let Constraint::Colocation(colocation) = constraint else { continue };
-            colocation.for_each_pair(|pair| {
-                let ends = indices.get(pair.dependent.text.as_str()).zip(indices.get(pair.primary.text.as_str()));
-                if let Some((dependent, primary)) = ends.filter(|_| colocation.score == Score::MUST) {
-                    direct.entry(*dependent).or_default().push(*primary);
-                }
-            });
+            let resolve = |name: &Name, _| indices.get(name.text.as_str()).filter(|_| colocation.score == Score::MUST);
+            colocation
+                .for_each_pair(resolve, |dependent, primary| direct.entry(*dependent).or_default().push(*primary));
         }
 
         let (mut found, mut stack) = (BTreeSet::new(), vec![dependent]);

@@ -44,12 +44,10 @@ impl PlacementContext<'_> {
         let mut partition = DisjointSets::new(2 * units.len());
         for constraint in &self.model.constraints {
             let Constraint::Colocation(colocation) = constraint else { continue };
-            colocation.for_each_pair(|pair| {
-                let ends = subject(pair.dependent, pair.dependent_role).zip(subject(pair.primary, pair.primary_role));
-                if let Some((dependent, primary)) = ends.filter(|_| colocation.score == Score::MUST) {
-                    partition.join([dependent.index(), primary.index()]);
-                }
-            });
+            if colocation.score == Score::MUST {
+                colocation
+                    .for_each_pair(subject, |dependent, primary| partition.join([dependent.index(), primary.index()]));
+            }
         }
 
         let (mut sets, mut numbers) = (Vec::<Vec<TierSubject>>::new(), vec![None; 2 * units.len()]);

@@ -165,9 +165,7 @@ impl PlacementContext<'_> {
         };
         for constraint in &self.model.constraints {
             let Constraint::Colocation(colocation) = constraint else { continue };
-            colocation.for_each_pair(|pair| {
-                let ends = nodes_of(pair.dependent, pair.dependent_role).zip(nodes_of(pair.primary, pair.primary_role));
-                let Some(((dependent, nodes), (_, primaries))) = ends else { return };
+            colocation.for_each_pair(nodes_of, |(dependent, nodes), (_, primaries)| {
                 let is_broken = |node: &usize| {
                     colocation.score == if primaries.contains(node) { Score::NEVER } else { Score::MUST }
                 };

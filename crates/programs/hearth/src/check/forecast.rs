@@ -5,6 +5,7 @@ use hearth_forecast::{HealthyPreview, Risk};
 use hearth_model::{Constraint, LocationPreference, Model, PlacementUnit, TargetRole};
 use hearth_scheduler::score::UnitExplanation;
 use hearth_types::{GroupSpec, NodeName};
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The predicted nodes of one group.
@@ -28,9 +29,11 @@ pub(crate) struct Forecast<'a> {
     initial_preview: HealthyPreview<'a>,
     /// The effects of the loss of each node on the initial placement.
     node_loss_forecast: hearth_forecast::Forecast,
+    /// The same before any proof that the node is off: if it has lost power, and if only its daemon has failed.
+    unproven_forecasts: [OnceCell<hearth_forecast::Forecast>; 2],
     /// For each node, the cluster after its loss and after its return. Empty without resources.crm.
     failovers: BTreeMap<&'a NodeName, [HealthyPreview<'a>; 2]>,
-    /// For each node, the cluster when only that node is online. Empty without resources.crm.
+    /// For each node, the cluster when only that node is online. Empty without resources.crm, and in a pair.
     single_node_previews: BTreeMap<&'a NodeName, HealthyPreview<'a>>,
     /// For each placement unit, true if its node depends on values that agents report at run time.
     is_dynamic: Vec<bool>,
@@ -54,7 +57,10 @@ impl<'a> Forecast<'a> {
             (lost, [after_loss, after_return])
         };
         let failovers = scored().map(failover).collect();
-        let single_node_previews = scored().map(|node| (node, offline.clone().with_nodes([node]).settled())).collect();
+        let single_node_previews = scored()
+            .filter(|_| eligible_nodes.len() > 2)
+            .map(|node| (node, offline.clone().with_nodes([node]).settled()))
+            .collect();
 
         let unit_indices: BTreeMap<&str, usize> = (model.units.iter().enumerate())
             .flat_map(|(index, unit)| unit.names().map(move |name| (name.text.as_str(), index)))
@@ -86,6 +92,7 @@ impl<'a> Forecast<'a> {
             unit_indices,
             eligible_nodes,
             node_loss_forecast: initial_preview.forecast(),
+            unproven_forecasts: Default::default(),
             initial_preview,
             failovers,
             single_node_previews,
@@ -115,7 +122,8 @@ impl<'a> Forecast<'a> {
     /// Returns the groups that would not fail over together with a virtual IP, by their indices and with the reason. With
     /// `is_host_up`, only the owner's daemon has failed.
     pub(super) fn waiting_groups(&self, is_host_up: bool) -> BTreeMap<usize, Risk> {
-        let forecast = self.initial_preview.forecast_before_proof(is_host_up);
+        let forecast = self.unproven_forecasts[usize::from(is_host_up)]
+            .get_or_init(|| self.initial_preview.forecast_before_proof(is_host_up));
         let waits = forecast
             .risks()
             .filter(|(.., risk)| matches!(risk, Risk::NoProof | Risk::HostAnswers | Risk::UnknownAddress));

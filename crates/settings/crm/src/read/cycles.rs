@@ -59,29 +59,30 @@ fn build_graphs(model: &Model, by_member: bool) -> [AdjacencyList; 2] {
     }
 
     let mut colocations = orders.clone();
-    let link = |graph: &mut AdjacencyList, from: &Name, to: &Name, constraint: usize| {
-        if let (Some((from_unit, _, from)), Some((to_unit, to, _))) =
-            (vertices.get(&*from.text), vertices.get(&*to.text))
-            && from_unit != to_unit
-        {
-            graph[*from].push((*to, Some(constraint)));
-        }
-    };
+    let link =
+        |graph: &mut AdjacencyList, (from_unit, _, from): (usize, usize, usize), (to_unit, to, _), constraint| {
+            if from_unit != to_unit {
+                graph[from].push((to, Some(constraint)));
+            }
+        };
 
+    let resolve = |name: &Name| vertices.get(&*name.text).copied();
     for (index, constraint) in model.constraints.iter().enumerate() {
         match constraint {
-            Constraint::Order(order) => order.for_each_pair(|pair| {
-                // Only starts are linked. A promotion is a separate action, so it is valid to start a clone, then
-                // another resource, and then to promote the clone.
-                if (pair.action, pair.then_action) == (Action::Start, Action::Start) {
-                    link(&mut orders, pair.first, pair.then, index);
-                }
-            }),
-            Constraint::Colocation(colocation) if colocation.score == Score::MUST => colocation.for_each_pair(|pair| {
-                if pair.dependent_role == pair.primary_role {
-                    link(&mut colocations, pair.primary, pair.dependent, index);
-                }
-            }),
+            // Only starts are linked. A promotion is a separate action, so it is valid to start a clone, then another
+            // resource, and then to promote the clone.
+            Constraint::Order(order) => order.for_each_pair(
+                |name, action| resolve(name).filter(|_| action == Action::Start),
+                |first, then, _| link(&mut orders, first, then, index),
+            ),
+            Constraint::Colocation(colocation) if colocation.score == Score::MUST => colocation.for_each_pair(
+                |name, role| Some((resolve(name)?, role)),
+                |(dependent, dependent_role), (primary, primary_role)| {
+                    if dependent_role == primary_role {
+                        link(&mut colocations, primary, dependent, index);
+                    }
+                },
+            ),
             _ => {}
         }
     }

@@ -368,11 +368,8 @@ impl CompiledGraph {
     }
 
     fn insert(&mut self, vertex: &Vertex, action: Action, edge: Edge) {
-        if let Some(other) = self.edges_mut(&edge.other).filter(|_| edge.propagates) {
-            other.remote_dependents.extend((!edge.same_node).then(|| vertex.clone()));
-        }
-
         if let Some(other) = self.edges_mut(&edge.other) {
+            other.remote_dependents.extend((edge.propagates && !edge.same_node).then(|| vertex.clone()));
             other.is_awaited_remotely |= edge.action == Action::Start && !edge.same_node;
             other.is_observed |= edge.awaits_peers || edge.strength == EdgeStrength::Exclusive;
         }

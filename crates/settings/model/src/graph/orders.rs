@@ -2,7 +2,7 @@
 
 use crate::graph::cycles::WaitGraph;
 use crate::graph::{Action, Edge, EdgeStrength, Vertex};
-use crate::{ColocatedPair, Constraint, Model, Name, OrderEnd as End, OrderKind, OrderedPair, Role, Score};
+use crate::{Colocation, Constraint, Model, Name, OrderEnd as End, OrderKind, OrderedPair, Role, Score};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
@@ -31,6 +31,8 @@ struct OrderCompiler<'a> {
     dependents: BTreeMap<UnitRole, Vec<UnitRole>>,
     /// The transitive closure of `dependents`, cached for the resources that have been queried.
     colocated: BTreeMap<UnitRole, BTreeSet<UnitRole>>,
+    /// For each top-level resource, the position of its last enabled member.
+    last_enabled: Vec<usize>,
     waits: Vec<WaitingAction>,
 }
 
@@ -46,7 +48,7 @@ pub(crate) fn compile_orders(model: &Model) -> Vec<WaitingAction> {
         if let Constraint::Colocation(colocation) = constraint
             && colocation.score == Score::NEVER
         {
-            colocation.for_each_pair(|pair| compiler.add_anti_colocation(&pair));
+            compiler.add_anti_colocation(colocation);
         }
     }
     compiler.add_role_followers();
@@ -84,7 +86,9 @@ fn drop_cycles(waits: &mut Vec<WaitingAction>, action: Action, mut acyclic: Wait
 impl<'a> OrderCompiler<'a> {
     fn new(model: &'a Model) -> OrderCompiler<'a> {
         let (names, dependents, colocated) = (model.name_positions(), BTreeMap::new(), BTreeMap::new());
-        let mut compiler = OrderCompiler { model, names, dependents, colocated, waits: Vec::new() };
+        let last_enabled =
+            model.units.iter().map(|unit| unit.enabled_members(&model.defaults).len().saturating_sub(1)).collect();
+        let mut compiler = OrderCompiler { model, names, dependents, colocated, last_enabled, waits: Vec::new() };
         compiler.collect_colocations();
         compiler
     }
@@ -105,12 +109,8 @@ impl<'a> OrderCompiler<'a> {
             if colocation.score != Score::MUST {
                 continue;
             }
-            colocation.for_each_pair(|pair| {
-                let dependent = unit_role(pair.dependent, pair.dependent_role);
-                if let Some((dependent, primary)) = dependent.zip(unit_role(pair.primary, pair.primary_role)) {
-                    dependents.entry(primary).or_default().push(dependent);
-                }
-            });
+            colocation
+                .for_each_pair(unit_role, |dependent, primary| dependents.entry(primary).or_default().push(dependent));
         }
         self.dependents = dependents;
     }
@@ -223,7 +223,7 @@ impl<'a> OrderCompiler<'a> {
     ) {
         // An action that is only delayed waits for the part of a group that is enabled.
         let is_needed = then.action == Action::Start && strength != EdgeStrength::Optional;
-        let last_enabled = self.model.units[first.unit].enabled_members(&self.model.defaults).len() - 1;
+        let last_enabled = self.last_enabled[first.unit];
         let member = first.member.or((first.action == Action::Start && !is_needed).then_some(last_enabled));
         let (other, action) = (self.member_of(End { member, ..first }, true), first.action);
         let edge = Edge { other, action, strength, same_node, propagates, awaits_peers };
@@ -243,7 +243,7 @@ impl<'a> OrderCompiler<'a> {
     }
 
     /// Adds edges so that neither resource starts on a node before the other one has stopped there.
-    fn add_anti_colocation(&mut self, pair: &ColocatedPair<'_>) {
+    fn add_anti_colocation(&mut self, colocation: &Colocation) {
         let end = |name: &Name, role: Option<Role>| {
             let (unit, member) = *self.names.get(name.text.as_str()).filter(|_| role != Some(Role::Unpromoted))?;
             Some(self.effective_end(End {
@@ -253,10 +253,11 @@ impl<'a> OrderCompiler<'a> {
                 action: Action::Start,
             }))
         };
-        let ends = end(pair.dependent, pair.dependent_role).zip(end(pair.primary, pair.primary_role));
+        let mut pairs = Vec::new();
+        colocation.for_each_pair(end, |first, second| pairs.push((first, second)));
         let options =
             EdgeOptions { strength: EdgeStrength::Mandatory, same_node: true, propagates: false, awaits_peers: false };
-        if let Some((first, second)) = ends.filter(|(first, second)| first.unit != second.unit) {
+        for (first, second) in pairs.into_iter().filter(|(first, second)| first.unit != second.unit) {
             self.add_order_edges(first.inverse(), second, options);
             self.add_order_edges(second.inverse(), first, options);
         }
