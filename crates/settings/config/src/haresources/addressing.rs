@@ -27,7 +27,7 @@ impl ResourceReader<'_> {
     /// Returns true for `assigned::` and `probe::`. A site's own script with such a name is still a resource.
     pub(super) fn is_addressing(&self, word: &Word<'_>) -> bool {
         let name = word.text.split("::").next().unwrap_or_default();
-        [ASSIGNED_KEYWORD, PROBE_KEYWORD].contains(&name) && self.environment.script(name).is_none()
+        [ASSIGNED_KEYWORD, PROBE_KEYWORD].contains(&name) && self.script(name).is_none()
     }
 
     /// Adds the `assigned::` and `probe::` tokens of a group. `addresses` holds the group's virtual IPs, each with its
@@ -86,7 +86,7 @@ impl ResourceReader<'_> {
         let program = if is_agent || name.starts_with('/') { name } else { format!("{ASSIGNED_KEYWORD}-{name}") };
         if program.starts_with('/') {
             self.warn_about_missing_program(word, &program);
-        } else if self.runs_resources && self.environment.script(&program).is_none() {
+        } else if self.runs_resources && self.script(&program).is_none() {
             let diagnostic =
                 warning("no-program", word.span.clone(), format!("`{program}` is not installed on this node"));
             let help = "Hearth ships assigned::hcloud, aws, azure and openstack; give another program by its full path";

@@ -16,7 +16,7 @@ impl ResourceReader<'_> {
     /// Returns true if a word names its group. A site's own script called `name` is still a resource.
     pub(super) fn is_alias(&self, word: &Word<'_>) -> bool {
         word.text.split_once("::").is_some_and(|(agent, _)| agent == ALIAS_KEYWORD)
-            && self.environment.script(ALIAS_KEYWORD).is_none()
+            && self.script(ALIAS_KEYWORD).is_none()
     }
 
     /// Records the alias that these words give to a group, or reports why it is invalid.

@@ -16,7 +16,7 @@ const FALLBACK_INTERVAL: Duration = Duration::from_secs(10);
 impl ResourceReader<'_> {
     /// Returns true if `agent` is the built-in check. A site's own script with that name takes precedence.
     pub(super) fn is_check(&self, agent: &str) -> bool {
-        agent == CHECK_KEYWORD && self.environment.script(CHECK_KEYWORD).is_none()
+        agent == CHECK_KEYWORD && self.script(CHECK_KEYWORD).is_none()
     }
 
     pub(crate) fn build_check(&mut self, word: &Word<'_>) -> Option<ResourceSpec> {

@@ -27,6 +27,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 pub use builtin::{has_virtual_mac_script, is_built_in, is_site_script};
+use core::cell::RefCell;
 use core::net::IpAddr;
 use core::ops::Range;
 use core::time::Duration;
@@ -84,6 +85,8 @@ pub(crate) struct ResourceReader<'a> {
     virtual_macs: Vec<VirtualMac>,
     /// The key of each link-local address, by address and interface.
     link_local_keys: BTreeMap<(IpAddr, Option<String>), String>,
+    /// The results of [`Environment::script`]. Each search probes many directories, and most lines repeat the same names.
+    scripts: RefCell<BTreeMap<String, Option<(AgentClass, String)>>>,
 }
 
 /// Parses haresources, and returns its groups, their aliases, and their checks and hooks.
@@ -185,7 +188,13 @@ impl<'a> ResourceReader<'a> {
             observers: GroupExtensions::default(),
             virtual_macs: Vec::new(),
             link_local_keys: BTreeMap::new(),
+            scripts: RefCell::default(),
         }
+    }
+
+    /// Returns the class and the path of the script with this name.
+    fn script(&self, name: &str) -> Option<(AgentClass, String)> {
+        self.scripts.borrow_mut().entry(name.into()).or_insert_with(|| self.environment.script(name)).clone()
     }
 
     fn parse_group(&mut self, line: &[Word<'_>]) -> Option<GroupSpec> {
@@ -298,9 +307,7 @@ impl<'a> ResourceReader<'a> {
             (Some(replaced), _) => self.build_replaced_agent(replaced, word, params, clone)?,
             (None, "IPaddr" | "IPaddr2" | "IPv6addr") => self.build_address(word, agent, rest)?,
             (None, "Filesystem") => self.build_filesystem(word, rest)?,
-            (None, REPLICATED_AGENT)
-                if rest.starts_with("postgresql::") || self.environment.script(agent).is_none() =>
-            {
+            (None, REPLICATED_AGENT) if rest.starts_with("postgresql::") || self.script(agent).is_none() => {
                 self.build_replicated(word, rest)?
             }
             (None, _) if params.is_empty() && !rest.is_empty() => {
@@ -360,7 +367,7 @@ impl<'a> ResourceReader<'a> {
             return self.build_virtual_mac(word, args);
         }
 
-        let class = match self.environment.script(agent) {
+        let class = match self.script(agent) {
             _ if self.runs_built_in(agent, &args) => AgentClass::Heartbeat,
             Some((class, _)) => class,
             None => self.handle_missing_script(word, agent)?,
@@ -379,7 +386,7 @@ impl<'a> ResourceReader<'a> {
     /// node can have it.
     fn handle_missing_script(&mut self, word: &Word<'_>, agent: &str) -> Option<AgentClass> {
         let span = subspan(word, word.text.find(agent).filter(|at| *at == 0), agent);
-        let exists = |name: &str| self.environment.script(name).is_some();
+        let exists = |name: &str| self.script(name).is_some();
         if let Some((title, help)) = crate::other_syntax::explain_other_agent_syntax(agent, exists) {
             if ScriptName::parse(agent) == ScriptName::Plain(agent) {
                 self.report.push(error("foreign-resource", span, title).help(help));

@@ -56,7 +56,7 @@ impl ResourceReader<'_> {
                     .label("a space is missing")
                     .help(format!("add a space after `{node}`"))
                     .fix(format!("{node} {}", part.get(node.as_str().len()..).unwrap_or(""))),
-                None if looks_like_ipv4(part) || part.contains("::") || self.environment.script(part).is_some() => {
+                None if looks_like_ipv4(part) || part.contains("::") || self.script(part).is_some() => {
                     error("node-missing", span, format!("the line begins with the resource `{part}`, not with a node"))
                         .label("expected a node here")
                         .help(format!(

@@ -60,7 +60,7 @@ impl ResourceReader<'_> {
             .iter()
             .chain(&PRIORITY_KEYWORDS)
             .any(|name| *name == keyword(word))
-            && self.environment.script(keyword(word)).is_none()
+            && self.script(keyword(word)).is_none()
     }
 
     /// Returns a placeholder resource for a group that has only hooks. The resource does nothing, but it lets the group
