@@ -71,7 +71,7 @@ impl Attributes {
 
     /// Returns the value of an attribute.
     pub fn get(&self, owner: &AttributeOwner, name: &str) -> Option<&str> {
-        self.values.get(&(owner.clone(), String::from(name))).map(String::as_str)
+        self.values.find(|(other, other_name)| (other, other_name.as_str()).cmp(&(owner, name))).map(String::as_str)
     }
 
     /// Returns the number of the newest applied update from this incarnation of `node`, or zero if there is none.

@@ -61,6 +61,26 @@ impl<K, V> Table<K, V> {
         self.iter().map(|(_, value)| value)
     }
 
+    /// Returns the value whose key makes `order` return `Equal`. Unlike [`Table::get`], this needs no owned key.
+    pub fn find(&self, order: impl Fn(&K) -> Ordering) -> Option<&V> {
+        let (chunk, index) = self.search(order).ok()?;
+        Some(&self.chunks[chunk][index].1)
+    }
+
+    /// Returns the index of a key's chunk and its index in that chunk. `Err` holds the position at which a missing key would be
+    /// inserted.
+    fn search(&self, order: impl Fn(&K) -> Ordering) -> Result<(usize, usize), (usize, usize)> {
+        let chunk_index =
+            self.chunks.partition_point(|chunk| chunk.last().is_some_and(|(last, _)| order(last).is_lt()));
+        let Some(chunk) = self.chunks.get(chunk_index) else {
+            return Err(self.chunks.last().map_or((0, 0), |last| (self.chunks.len() - 1, last.len())));
+        };
+        match chunk.binary_search_by(|(candidate, _)| order(candidate)) {
+            Ok(index) => Ok((chunk_index, index)),
+            Err(index) => Err((chunk_index, index)),
+        }
+    }
+
     /// Returns the pairs for whose keys `order` returns `Equal`. `order` must be consistent with the order of the keys,
     /// but may be coarser.
     pub fn range<'a>(&'a self, order: impl Fn(&K) -> Ordering + Clone + 'a) -> impl Iterator<Item = (&'a K, &'a V)> {
@@ -78,17 +98,8 @@ impl<K, V> Table<K, V> {
 }
 
 impl<K: Ord, V> Table<K, V> {
-    /// Returns the index of the key's chunk and its index in that chunk. `Err` holds the position at which a missing
-    /// key would be inserted.
     fn find_position(&self, key: &K) -> Result<(usize, usize), (usize, usize)> {
-        let chunk_index = self.chunks.partition_point(|chunk| chunk.last().is_some_and(|(last, _)| last < key));
-        let Some(chunk) = self.chunks.get(chunk_index) else {
-            return Err(self.chunks.last().map_or((0, 0), |last| (self.chunks.len() - 1, last.len())));
-        };
-        match chunk.binary_search_by(|(candidate, _)| candidate.cmp(key)) {
-            Ok(index) => Ok((chunk_index, index)),
-            Err(index) => Err((chunk_index, index)),
-        }
+        self.search(|candidate| candidate.cmp(key))
     }
 
     /// Returns the value for `key`.
