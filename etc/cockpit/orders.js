@@ -183,7 +183,7 @@ function groupCard(status, group) {
 
 function nodeCard(status, node) {
     const { name } = node;
-    // In a pair, no majority is left to mark the peer as unclean, but its resources are blocked all the same.
+    // A peer that has not been seen since this node started is not unclean, but its resources are blocked all the same.
     const isAwaited = !node.online && (node.unclean || status.resources.some((it) => it.may_be_active.includes(name)));
     const links = node.links.filter((link) => !node.local || link.state !== "up").map((link) => {
         const delay = link.rtt_us === null ? "" : `, ${(link.rtt_us / 1000).toFixed(1)} ms`;

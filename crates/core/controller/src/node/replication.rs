@@ -93,7 +93,7 @@ impl Node {
 
         if let Some(state) = self.cluster.cluster_state().filter(|_| has_new_epoch) {
             self.fx.alerts.history.record_owners(state);
-            self.outages.recheck_all(state);
+            self.outages.begin_epoch(state);
         }
         if changed {
             self.track_outages(now);

@@ -119,7 +119,7 @@ impl Outages {
     }
 
     /// Makes the next [`Outages::update`] examine every group.
-    pub(crate) fn recheck_all(&mut self, state: &ClusterState) {
+    fn recheck_all(&mut self, state: &ClusterState) {
         self.changed.extend(state.model.groups.iter().map(|group| &group.id).chain(self.incidents.keys()).cloned());
     }
 

@@ -64,6 +64,22 @@ impl Outages {
         recoveries
     }
 
+    /// Examines every group in the first state of an epoch. If that state shows a group running on a node that this one had declared
+    /// lost, this node has lost a split, and the group was never down. The owner records any interruption of its own.
+    pub(crate) fn begin_epoch(&mut self, state: &ClusterState) {
+        self.incidents.retain(|id, incident| {
+            let has_waited = incident.downtime.as_ref().is_some_and(|downtime| downtime.assigned_at.is_none());
+            let is_running = |(group, node): (&GroupSpec, &NodeName)| {
+                state.is_admitted(node)
+                    && state.nodes[node].has_probed
+                    && group.resources.iter().all(|member| is_started(state, &member.id, node))
+            };
+            let is_disproved = || state.model.group(id).zip(incident.node.as_ref()).is_some_and(is_running);
+            !(has_waited && matches!(incident.cause, OutageCause::Silent(_)) && is_disproved())
+        });
+        self.recheck_all(state);
+    }
+
     fn follow_membership(&mut self, cluster: &Cluster, state: &ClusterState, now: Timestamp, is_current: bool) {
         match self.current_at {
             Some((at, true)) if !is_current => {

@@ -24,11 +24,10 @@ impl ReportContext<'_> {
     ) {
         let cluster = self.cluster;
         list.add(Degraded, cluster.local_incompatibility().map(|reason| FindingKind::Incompatible { reason }));
-        list.add(
-            Degraded,
-            non_empty(node_names(status, |node| node.unclean)).map(|nodes| FindingKind::Unclean { nodes }),
-        );
         let Some(state) = cluster.cluster_state() else { return };
+        let is_marked =
+            |node: &NodeView| state.nodes.get(&NodeName::new(&node.name)).is_some_and(|it| it.unclean.is_some());
+        list.add(Degraded, non_empty(node_names(status, is_marked)).map(|nodes| FindingKind::Unclean { nodes }));
         self.add_offline_nodes(list, now, state, status, forecast, is_down);
         list.add(Degraded, (!status.quorum).then_some(FindingKind::Election));
         let quarantined = self.dc.quarantined_nodes(cluster).pop_first();

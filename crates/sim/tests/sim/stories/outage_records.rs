@@ -205,6 +205,37 @@ fn silence_of_the_owner_is_no_outage_if_it_has_kept_the_group_running() {
     assert_eq!(outages(&cluster), []);
 }
 
+/// Returns a pair whose group holds data, so that it waits for a silent owner.
+fn waiting_pair() -> TestCluster {
+    recording_pair(|layout| layout.variants[0][0].resources.push(script("drbddisk")))
+}
+
+/// Harm: the backup node records the time for which it has waited, although the owner was serving. In the opposite fault, the
+/// outage of a hung owner is lost.
+#[test]
+fn a_wait_for_a_silent_owner_is_an_outage_only_if_it_was_not_serving() {
+    for (fault, repair, count) in
+        [(Act::Split(vec![A]), Act::Heal, 0), (Act::Freeze(A), Act::Thaw(A), 1), (Act::PowerOff(A), Act::Start(A), 1)]
+    {
+        let mut cluster = waiting_pair();
+        play(&mut cluster, &[fault.clone(), repair]);
+        let outages = outages(&cluster);
+        assert!(outages.len() == count && outages.iter().all(|it| it.took_ms > Some(4000)), "{fault:?}: {outages:?}");
+    }
+}
+
+/// Harm: the alert on `hearth_node_unclean` never fires, while a group waits for a lost node.
+#[test]
+fn a_lost_node_is_unclean_while_a_group_waits_for_it() {
+    let refusing_pair = recording_pair(|layout| layout.unfenced_takeover = Some(false));
+    for (mut cluster, is_unclean) in [(waiting_pair(), true), (refusing_pair, true), (recording_pair(|_| {}), false)] {
+        play(&mut cluster, &[Act::PowerOff(A)]);
+        assert_eq!(cluster.status(B).nodes[A].unclean, is_unclean);
+        play(&mut cluster, &[Act::Start(A)]);
+        assert!(!cluster.status(B).nodes[A].unclean);
+    }
+}
+
 #[test]
 fn a_node_learns_the_outages_that_it_has_missed() {
     for (fault, repair) in
