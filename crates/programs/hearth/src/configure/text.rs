@@ -156,7 +156,8 @@ pub(super) fn objects_referring_to<'a>(text: &str, ids: &'a [String]) -> Result<
 }
 
 /// Joins command-line arguments into a crm definition. Values are quoted so that the agent receives them exactly as
-/// typed. The exception is a value that is already enclosed in quotes, which are treated as crm syntax.
+/// typed. The exception is a value that is already enclosed in quotes, and an argument with several words before
+/// its first `=`. Both are treated as crm syntax.
 pub(super) fn join_arguments(tokens: &[String]) -> String {
     let has_own_quotes = |token: &str| {
         let value = token.split_once('=').map_or("", |(_, value)| value);
@@ -165,7 +166,8 @@ pub(super) fn join_arguments(tokens: &[String]) -> String {
         inner('"').or(inner('\'')).is_some()
     };
     let to_token = |token: &String| {
-        if token.contains('=') && !has_own_quotes(token) { quote_value(token) } else { token.clone() }
+        let is_parameter = token.split_once('=').is_some_and(|(name, _)| !name.contains(char::is_whitespace));
+        if is_parameter && !has_own_quotes(token) { quote_value(token) } else { token.clone() }
     };
     tokens.iter().map(to_token).collect::<Vec<_>>().join(" ")
 }
@@ -208,6 +210,12 @@ mod tests {
 
         let tokens = ["primitive", "web", "params", "options=-a b", "empty="].map(str::to_owned);
         assert_eq!(join_arguments(&tokens), "primitive web params options=\"-a b\" empty=\"\"");
+    }
+
+    #[test]
+    fn a_definition_in_one_argument_keeps_its_parameters_apart() {
+        let definition = "primitive vip IPaddr2 params ip=10.0.0.52 cidr_netmask=24";
+        assert_eq!(join_arguments(&[definition.to_owned()]), definition);
     }
 
     #[test]
