@@ -125,6 +125,7 @@ impl GroupRow<'_> {
 
     fn to_json(&self) -> Value {
         // JSON of `hearth list --json`: `[]`
+        // * `state`: As in the table, which says `running` for a started group.
         // * `since_ms`: The start of that state, or null.
         // * `losses`: As in `hearth status`.
         // * `standby_ready`: True if a backup node could take over; null if that does not apply.

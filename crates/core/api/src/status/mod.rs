@@ -35,7 +35,7 @@ pub struct Status {
     /// `unfenced_takeover`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_only_unprotected: bool,
-    /// Whether the groups would survive the loss of a node, and the remaining risk (R-PAIR-4).
+    /// Whether the running groups would survive the loss of a node (R-PAIR-4).
     pub protection: String,
     /// The name of this node.
     pub local: String,

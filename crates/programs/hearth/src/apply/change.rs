@@ -106,12 +106,12 @@ fn print_json(
     let notes = [&preview.warnings[..], &preview.failover, &preview.plan.assumptions, &preview.notes].concat();
     // JSON of `hearth apply --json`
     // * `changed`: False if the cluster already runs these files.
-    // * `version`: The installed version, or null.
+    // * `version`: The installed version, or null. It is set even if the change was `reverted`.
     // * `nodes`: The online nodes; `offline` lists the others.
-    // * `copies`: Further files that the nodes receive.
+    // * `copies`: Sentences about further files that the nodes receive.
     // * `steps`: The stages of a change that needs two.
-    // * `plan`: The actions on resources.
-    // * `pauses`: The groups that will be interrupted.
+    // * `plan`: Sentences about the actions on resources.
+    // * `pauses`: Sentences about the groups that will be interrupted.
     // * `restart_needed`: True if hearthd must be restarted.
     // * `problem`: Why the plan was not reached, or null.
     let value = serde_json::json!({
