@@ -129,7 +129,7 @@ impl PendingAttributes {
         let due = self.waiting.iter().filter_map(|pending| match pending.committed_since {
             Some(since) => Some(since + ATTRIBUTE_SETTLE_TIME),
             None if !state.is_effective_attribute_change(&pending.change) => None,
-            None if pending.first_submitted_in.is_some() => {
+            None if self.submitted.contains(&pending.change) => {
                 Some(pending.due_at.max(self.submitted_at + RETRY_INTERVAL))
             }
             None => Some(pending.due_at),
@@ -310,24 +310,23 @@ impl PendingAttributes {
                 && pending.committed_since.is_none_or(|since| now < since + ATTRIBUTE_SETTLE_TIME)
         });
 
-        let is_due = |pending: &&mut PendingChange| {
-            pending.committed_since.is_none()
-                && pending.due_at <= now
-                && state.is_effective_attribute_change(&pending.change)
-        };
-        let due = Vec::from_iter(self.waiting.iter_mut().filter(is_due));
+        let due = self.waiting.iter().filter(|pending| pending.committed_since.is_none() && pending.due_at <= now);
+        let changes: Vec<AttributeChange> = due
+            .map(|pending| &pending.change)
+            .filter(|pending| state.is_effective_attribute_change(pending))
+            .cloned()
+            .collect();
         let dc = cluster.known_dc();
-        let is_in_transit =
-            due.iter().map(|pending| &pending.change).eq(&self.submitted) && (dc.is_none() || dc == self.submitted_to);
-        if due.is_empty() || (is_in_transit && now < self.submitted_at + RETRY_INTERVAL) {
+        let is_in_transit = changes == self.submitted && (dc.is_none() || dc == self.submitted_to);
+        if changes.is_empty() || (is_in_transit && now < self.submitted_at + RETRY_INTERVAL) {
             return;
         }
 
         self.last_entry_number += 1;
-        let mut changes = Vec::new();
-        for pending in due {
-            pending.first_submitted_in.get_or_insert(self.last_entry_number);
-            changes.push(pending.change.clone());
+        for pending in &mut self.waiting {
+            if changes.contains(&pending.change) {
+                pending.first_submitted_in = pending.first_submitted_in.or(Some(self.last_entry_number));
+            }
         }
         (self.submitted, self.submitted_at, self.submitted_to) = (changes.clone(), now, dc);
         let (node, incarnation, number) = (cluster.local().clone(), cluster.incarnation(), self.last_entry_number);
