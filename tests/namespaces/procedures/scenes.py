@@ -163,8 +163,13 @@ def scene_patch_goes_wrong(network: Network, manual: Manual) -> None:
     network.type("web2", "echo nonsense >>/etc/nginx/nginx.conf")
     network.type("web1", f"! {manual.guide.block(PATCH, 4)[0].text}")
     network.expect_served("the patched node cannot start nginx", "web1")
-    expect_forecast(network, "web1", None)
+
+    def is_backup_ready() -> bool:
+        return network["web1"].status()["groups"][0]["standbys"] == ["web2"]
+
+    expect("web2 no longer counts as ready", lambda: not is_backup_ready())
     network.type("web2", "sed -i /nonsense/d /etc/nginx/nginx.conf; hearth clear")
+    expect("web2 is ready again", is_backup_ready)
 
     network.play(manual.guide, PATCH, 1)
     expect_forecast(network, "web1", None)
