@@ -24,6 +24,7 @@ struct ModelIndex {
     resources: BTreeMap<ResourceId, (usize, usize)>,
     /// The positions of the resources that use each exclusive object (R-TAKE-9), in configuration order.
     object_owners: BTreeMap<String, Vec<(usize, usize)>>,
+    has_replicated_resources: bool,
 }
 
 impl IndexedModel {
@@ -35,6 +36,15 @@ impl IndexedModel {
     /// Returns the position of a group in the configuration.
     pub fn group_position(&self, id: &GroupId) -> Option<usize> {
         self.0.groups.get(id).copied()
+    }
+
+    pub(crate) fn has_replicated_resources(&self) -> bool {
+        self.0.has_replicated_resources
+    }
+
+    /// Returns the number of resources in all groups.
+    pub fn resource_count(&self) -> usize {
+        self.0.resources.len()
     }
 
     /// Returns the resource with the given id, together with its group.
@@ -113,6 +123,7 @@ impl From<ResourceModel> for IndexedModel {
             }
         }
 
+        index.has_replicated_resources = model.resources().any(|(_, spec)| spec.is_replicated());
         index.model = model;
         IndexedModel(Arc::new(index))
     }

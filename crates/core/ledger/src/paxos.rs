@@ -28,9 +28,9 @@ const ELECTION_ROUND_TICKS: u64 = 20;
 const RESEND_TICKS: u64 = 10;
 /// The initial capacity of the outgoing message buffer. The default of omnipaxos is tens of thousands.
 const OUTGOING_CAPACITY: usize = 64;
-/// The maximum number of calls and entries in the call history of one epoch: about 4 MB. The limit is reached only if
+/// The maximum number of calls and entries in the call history of one epoch: about 8 MB. The limit is reached only if
 /// peers reconnect endlessly. The history is then dropped, and the instance cannot be serialised until the next epoch.
-const MAX_HISTORY_SIZE: usize = 16_384;
+const MAX_HISTORY_SIZE: usize = 32_768;
 
 /// The omnipaxos instance of one epoch. A clone rebuilds its instance on first use, so a clone that is only serialised
 /// costs almost nothing.

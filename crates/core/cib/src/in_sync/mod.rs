@@ -31,7 +31,7 @@ impl ClusterState {
 
     /// Returns true if any resource is replicated.
     pub fn has_replicated_resources(&self) -> bool {
-        self.model.resources().any(|(_, spec)| spec.is_replicated())
+        self.model.has_replicated_resources()
     }
 
     /// Begins the recovery of every set. Call it only for the first state of a forced epoch (R-SYNC-4).

@@ -23,6 +23,10 @@ use std::time::Duration;
 /// The number of log entries after which the DC compacts the log. It does so by starting a new epoch with the same
 /// voters from a snapshot. This bounds memory, the log on disk and the restart time (about 300 bytes per entry).
 const MAX_EPOCH_ENTRIES: usize = 1000;
+/// The number of entries for each resource up to which a pair postpones that while entries keep coming. A move takes four, and
+/// no entry is decided while a compaction sends the whole state. A larger cluster cannot wait, because the entries that a
+/// voter has missed must fit into one message.
+const PAIR_ENTRIES_PER_RESOURCE: usize = 5;
 
 /// The parameters of a [`ReplicatedLog`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -120,6 +124,9 @@ pub struct ReplicatedLog {
     pub(crate) pending_invitation: Option<(NodeName, Option<NodeName>)>,
     /// The number of timer ticks for which proposed entries have been pending without any decision.
     stalled_ticks: usize,
+    /// The value of `applied_count` at the last timer tick.
+    #[serde(default)]
+    applied_at_tick: usize,
     pub(crate) write_counters: WriteCounters,
     /// The longest deadtimes of the nodes, if they have changed and will be stored with the next disk write.
     pub(crate) deferred_deadtimes: Option<crate::Deadtimes>,
@@ -157,6 +164,7 @@ impl Clone for ReplicatedLog {
             nonce_state: self.nonce_state,
             pending_invitation: self.pending_invitation.clone(),
             stalled_ticks: self.stalled_ticks,
+            applied_at_tick: self.applied_at_tick,
             write_counters: self.write_counters.clone(),
             deferred_deadtimes: self.deferred_deadtimes.clone(),
             retained: self.retained.clone(),
@@ -217,6 +225,7 @@ impl ReplicatedLog {
             founding,
             pending_invitation: None,
             stalled_ticks: 0,
+            applied_at_tick: 0,
             write_counters,
             deferred_deadtimes: None,
             retained: RetainedChanges::default(),
@@ -307,7 +316,10 @@ impl ReplicatedLog {
     }
 
     fn compact_if_needed(&mut self) {
-        if self.applied_count >= MAX_EPOCH_ENTRIES {
+        let is_below_pair_limit = |state: &ClusterState| {
+            state.node_order.len() <= 2 && self.applied_count < PAIR_ENTRIES_PER_RESOURCE * state.model.resource_count()
+        };
+        if self.applied_count >= MAX_EPOCH_ENTRIES && !self.cluster_state.as_ref().is_some_and(is_below_pair_limit) {
             self.renew_epoch();
         }
     }
@@ -338,6 +350,11 @@ impl ReplicatedLog {
             }
         }
         self.apply_decided();
+
+        let is_quiet = std::mem::replace(&mut self.applied_at_tick, self.applied_count) == self.applied_count;
+        if is_quiet && self.applied_count >= MAX_EPOCH_ENTRIES && !self.has_undecided_entries() {
+            self.renew_epoch();
+        }
     }
 
     /// Tries to become the DC of an epoch of several voters.

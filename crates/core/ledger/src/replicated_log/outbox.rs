@@ -8,10 +8,11 @@ use hearth_types::NodeName;
 use omnipaxos::messages::Message;
 use omnipaxos::messages::sequence_paxos::{PaxosMessage, PaxosMsg};
 
-/// The number of journal lines after which the state file is rewritten. If the cluster has more groups than this, the
-/// number of groups is the limit. The cost of a rewrite grows with the size of the state, so with a fixed limit, moving
-/// many groups would take quadratic time.
+/// The number of journal lines after which the state file is rewritten.
 const MAX_JOURNAL_LINES: usize = 256;
+/// The limit for each group, if that is more. The cost of a rewrite grows with the size of the state, so with a fixed limit,
+/// moving many groups would take quadratic time.
+const JOURNAL_LINES_PER_GROUP: usize = 3;
 
 impl ReplicatedLog {
     pub(crate) fn send(&mut self, to: &NodeName, message: LogMessage) {
@@ -44,7 +45,7 @@ impl ReplicatedLog {
 
             self.journal_line_count += lines.len();
             let groups = self.cluster_state().map_or(0, |state| state.model.groups.len());
-            if self.needs_rewrite || self.journal_line_count > MAX_JOURNAL_LINES.max(groups) {
+            if self.needs_rewrite || self.journal_line_count > MAX_JOURNAL_LINES.max(JOURNAL_LINES_PER_GROUP * groups) {
                 self.needs_rewrite = false;
                 self.journal_line_count = 0;
                 let state_file = self.state_file();

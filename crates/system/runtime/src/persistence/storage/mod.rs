@@ -36,7 +36,7 @@ const SPARE_FILE: &str = "spare";
 const LOCK_FILE: &str = "lock";
 const DATA_FILES: [&str; 3] = [STATE_FILE, SPARE_FILE, LOG_FILE];
 /// The length of each of the three files, unless the state is large or the file system is tiny. The state grows with the
-/// replicated log, which is cut at 1,000 entries of typically less than 1 KiB, or twice that when encrypted.
+/// replicated log, which has 1,000 entries in a small cluster, of typically less than 1 KiB, or twice that when encrypted.
 const RESERVE_BYTES: u64 = 2 << 20;
 /// The growth of a file that the failover of a small cluster may cause.
 const FAILOVER_BYTES: u64 = 16 << 10;
