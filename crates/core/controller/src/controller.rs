@@ -106,15 +106,7 @@ impl Controller {
 
     /// Returns the labels of the groups that would be left without a node if this node shut down now.
     pub fn groups_without_other_node(&self) -> Vec<String> {
-        let cluster = &self.node.cluster;
-        let Some(state) = cluster.cluster_state().filter(|_| self.holds_resources()) else { return Vec::new() };
-        let groups = hearth_forecast::groups_without_other_node(
-            &cluster.config().cluster,
-            state,
-            &self.node.dc.live_view(cluster),
-            cluster.local(),
-        );
-        groups.iter().map(|group| cluster.config().group_label(&group.id).into()).collect()
+        self.node.view().groups_without_other_node().get().clone()
     }
 
     /// Returns the interval between heartbeats.

@@ -20,8 +20,6 @@ pub(crate) enum MainMessage {
     Duties(Box<AddressDuties>),
     /// True if a resource may be active on this node. This message is sent whenever the value changes.
     HoldsResources(bool),
-    /// Why this node should not shut down now, if there is a reason. This message is sent whenever the value changes.
-    ShutdownRisk(Option<String>),
     /// The node is about to reset itself because the named resources have not stopped. The main thread logs this, and
     /// drops the sender once the history is durable.
     AboutToReset(String, mpsc::Sender<()>),

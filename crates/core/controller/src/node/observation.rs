@@ -15,6 +15,8 @@ use std::time::Duration;
 const MIN_REVIEW_INTERVAL: Duration = Duration::from_millis(50);
 /// The shortest time between two reviews for each group, because the cost of a review grows with their number.
 const REVIEW_INTERVAL_PER_GROUP: Duration = Duration::from_millis(1);
+/// The factor by which that time grows while the groups keep changing. Such a review would be outdated at once.
+const BUSY_REVIEW_FACTOR: u32 = 5;
 /// The time between two reviews while an alert is pending, or this node is not a member. Time alone may change the findings then.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest time between two reviews.
@@ -50,8 +52,11 @@ impl Node {
     /// Returns the time of the next review. There are none until the driver has provided the outage history.
     pub(super) fn review_deadline(&self) -> Option<Timestamp> {
         let interval = if self.review.is_outdated {
-            let groups = self.cluster.cluster_state().map_or(0, |state| state.model.groups.len());
-            MIN_REVIEW_INTERVAL.max(REVIEW_INTERVAL_PER_GROUP * groups as u32)
+            let state = self.cluster.cluster_state();
+            let shortest = REVIEW_INTERVAL_PER_GROUP * state.map_or(0, |state| state.model.groups.len()) as u32;
+            let changed_at = state.and_then(|state| self.requests.changed_at(state.last_change.as_ref()?.index));
+            let until_quiet = changed_at.map(|at| (at + shortest / BUSY_REVIEW_FACTOR).since(self.review.reviewed_at));
+            until_quiet.unwrap_or_default().clamp(shortest, shortest * BUSY_REVIEW_FACTOR).max(MIN_REVIEW_INTERVAL)
         } else if self.fx.alerts.conditions.is_waiting() || !self.outages.is_current() {
             POLL_INTERVAL
         } else {

@@ -1,8 +1,8 @@
 //! Reviews the findings after each change, for the alerts about conditions and for the driver's readiness tests.
 
-use crate::Condition;
 use crate::effects::conditions::{ConditionReport, ConditionState};
 use crate::report::view::ReportContext;
+use crate::{Condition, Deferred};
 use hearth_api::{Finding, FindingKind, GroupDown, GroupHealth, GroupView, NodeState, ReplicaView, RunState, Status};
 use hearth_scheduler::Demand;
 use hearth_types::{GroupId, NodeName, Timestamp};
@@ -15,6 +15,9 @@ pub struct Review {
     pub remote_groups: Option<RemoteGroups>,
     /// The value for [`crate::Input::Reviewed`], unless the controller would learn nothing from it.
     pub report: Option<ConditionReport>,
+    /// The labels of the groups that would be left without a node if this node shut down now. They cost a placement, which
+    /// must not delay a failover.
+    pub stranded_groups: Deferred<Vec<String>>,
 }
 
 /// The groups that belong to other nodes.
@@ -60,7 +63,25 @@ impl ReportContext<'_> {
                 remote.changing.insert(group.id.as_str().into());
             }
         }
-        Review { remote_groups: self.is_current_member().then_some(remote), report: is_new.then_some(report) }
+        Review {
+            remote_groups: self.is_current_member().then_some(remote),
+            report: is_new.then_some(report),
+            stranded_groups: self.groups_without_other_node(),
+        }
+    }
+
+    /// Returns the value for [`Review::stranded_groups`].
+    pub(crate) fn groups_without_other_node(&self) -> Deferred<Vec<String>> {
+        let holds_resources = self.resources.executor().may_have_active_resources();
+        let Some(state) = self.cluster.cluster_state().filter(|_| holds_resources).cloned() else {
+            return Deferred::new(Vec::new);
+        };
+        let (config, view) = (self.cluster.config(), self.dc.live_view(self.cluster));
+        let (settings, names) = (config.cluster.clone(), config.names.clone());
+        Deferred::new(move || {
+            let groups = hearth_forecast::groups_without_other_node(&settings, &state, &view, &settings.local);
+            groups.iter().map(|group| names.get(&group.id).cloned().unwrap_or_else(|| group.id.to_string())).collect()
+        })
     }
 
     /// Returns the state of the condition that a group is down, or `None` if the findings are inconclusive.

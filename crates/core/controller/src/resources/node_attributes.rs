@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::effects::refused;
 use hearth_api::{AttributeScope, AttributeView, Reply};
 use hearth_cib::{AttributeChange, AttributeOwner, ClusterState, Entry, MAX_ATTRIBUTE_BYTES};
-use hearth_types::{NodeName, Timestamp};
+use hearth_types::{Incarnation, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,6 +36,19 @@ pub(crate) struct PendingAttributes {
     submitted_at: Timestamp,
     /// The DC that this node knew at that time. Another one has not received the changes.
     submitted_to: Option<NodeName>,
+    /// The latest evaluation of `waiting`, unless that has changed since. Hundreds of changes may be waiting during a move.
+    #[serde(skip)]
+    evaluation: Option<Evaluation>,
+}
+
+/// The inputs and the results of an evaluation of the pending changes. Repeating it before `valid_until` would change nothing.
+#[derive(Clone, Debug)]
+struct Evaluation {
+    state: ClusterState,
+    incarnation: Incarnation,
+    dc: Option<NodeName>,
+    deadline: Option<Timestamp>,
+    valid_until: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -78,7 +91,7 @@ impl PendingAttributes {
             .iter_mut()
             .find(|pending| pending.change.owner == change.owner && pending.change.name == change.name);
         match existing {
-            Some(existing) if existing.change == change => {}
+            Some(existing) if existing.change == change => return,
             Some(existing) => {
                 // A later change to the same attribute does not extend the delay of the first one.
                 let due_at = if existing.committed_since.is_some() { due_at } else { existing.due_at.min(due_at) };
@@ -88,6 +101,7 @@ impl PendingAttributes {
                 self.waiting.push(PendingChange { change, due_at, committed_since: None, first_submitted_in: None })
             }
         }
+        self.evaluation = None;
     }
 }
 
@@ -126,6 +140,9 @@ impl PendingAttributes {
     /// waits for that state to change.
     pub(crate) fn next_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
         let state = self.state_if_pending(cluster)?;
+        if let Some(evaluation) = self.current_evaluation(cluster) {
+            return evaluation.deadline;
+        }
         let due = self.waiting.iter().filter_map(|pending| match pending.committed_since {
             Some(since) => Some(since + ATTRIBUTE_SETTLE_TIME),
             None if !state.is_effective_attribute_change(&pending.change) => None,
@@ -145,6 +162,14 @@ impl PendingAttributes {
                 .any(|pending| pending.due_at <= now && state.is_effective_attribute_change(&pending.change))
         };
         !self.state_if_pending(cluster).is_some_and(lacks_change)
+    }
+
+    /// Returns the latest evaluation if its inputs have not changed.
+    fn current_evaluation(&self, cluster: &Cluster) -> Option<&Evaluation> {
+        let (evaluation, state) = self.evaluation.as_ref().zip(cluster.cluster_state())?;
+        let is_current = (&evaluation.state.attributes, &evaluation.state.nodes) == (&state.attributes, &state.nodes)
+            && (evaluation.incarnation, &evaluation.dc) == (cluster.incarnation(), &cluster.known_dc());
+        is_current.then_some(evaluation)
     }
 
     /// Returns the cluster state, or `None` if no change is pending.
@@ -288,7 +313,27 @@ impl PendingAttributes {
     /// Submits the changes that the cluster state does not show yet to the DC, as one entry. Each entry includes all
     /// changes of earlier entries that are still pending.
     pub(crate) fn submit_pending_changes(&mut self, cluster: &mut Cluster, agreement: &mut Agreement, now: Timestamp) {
+        if self.current_evaluation(cluster).is_some_and(|it| it.valid_until.is_none_or(|until| now < until)) {
+            return;
+        }
+        self.evaluation = None;
         let Some(state) = self.state_if_pending(cluster).cloned() else { return };
+        let (incarnation, dc) = (cluster.incarnation(), cluster.known_dc());
+        self.submit_due_changes(cluster, &state, agreement, now);
+
+        let deadline = self.next_deadline(cluster);
+        let delayed = self.waiting.iter().map(|pending| pending.due_at).filter(|at| *at > now);
+        let valid_until = delayed.chain(deadline).min();
+        self.evaluation = Some(Evaluation { state, incarnation, dc, deadline, valid_until });
+    }
+
+    fn submit_due_changes(
+        &mut self,
+        cluster: &mut Cluster,
+        state: &ClusterState,
+        agreement: &mut Agreement,
+        now: Timestamp,
+    ) {
         let local = cluster.local();
         let applied = state.attributes.last_update_number(local, cluster.incarnation());
 

@@ -53,6 +53,7 @@ impl CoreLoop {
         localize_interfaces(&self.core.controller.config().addressing.interface_names, &mut out);
         self.are_duties_stale |= out.iter().any(AddressDuties::may_change_with);
         self.core.gate.note_pending_stops(&out);
+        self.pacing.note_outputs(now, &out);
         self.dispatch_outputs(&mut out);
         self.out = out;
     }

@@ -5,13 +5,14 @@
 //! flood cannot delay a timer. The loop never waits for a disk, a process or a client (R-WIRE-7, R-LEDGER-3).
 
 mod dispatch;
+mod pacing;
 mod poller;
 pub(crate) mod priority;
 mod receive;
 mod results;
-mod shutdown_risk;
 pub(crate) mod threads;
 
+use crate::core_loop::pacing::Pacing;
 use crate::core_loop::poller::Poller;
 use crate::core_loop::priority::LoopPriority;
 use crate::core_loop::results::ResultBatch;
@@ -30,7 +31,6 @@ use crate::persistence::recorder::Recorder;
 use crate::persistence::volatile::LeaseFile;
 use hearth_controller::{AddressDuties, BarrierAction, Controller, Input, Output, PersistBarrier, ReloadPrecedence};
 use hearth_types::Timestamp;
-use shutdown_risk::ShutdownRisk;
 use std::collections::VecDeque;
 use std::os::fd::AsFd;
 use std::sync::mpsc;
@@ -93,6 +93,7 @@ pub(crate) struct CoreLoop {
     /// True if the last iteration left work undone, so the next one must not block.
     has_backlog: bool,
     poller: Poller,
+    pacing: Pacing,
     /// True if the last poll found the mailbox readable; this saves a system call when it is empty. The gate and the
     /// heartbeat paths track their own readiness.
     has_messages: bool,
@@ -102,7 +103,6 @@ pub(crate) struct CoreLoop {
     duties: Option<AddressDuties>,
     /// True if resources are active on this node, as last reported to the main thread.
     holds_resources: bool,
-    shutdown_risk: ShutdownRisk,
     /// True if `duties` or `holds_resources` may have changed since they were sent.
     are_duties_stale: bool,
     /// The earliest time at which the duties may be computed again.
@@ -131,11 +131,11 @@ impl CoreLoop {
             deferred_messages: VecDeque::new(),
             has_backlog: true,
             poller: Poller::new()?,
+            pacing: Pacing::default(),
             has_messages: false,
             is_listening: true,
             duties: None,
             holds_resources: false,
-            shutdown_risk: ShutdownRisk::default(),
             are_duties_stale: true,
             duties_due_at: Timestamp::ZERO,
             invariants: std::env::var_os("HEARTH_CHECK_INVARIANTS").map(|_| Default::default()),
@@ -181,7 +181,6 @@ impl CoreLoop {
     /// Sends the address duties to the main thread if they have changed. Computing them is expensive, so the
     /// `heartbeat` thread hands the loop over to the `decisions` thread instead.
     fn publish_duties(&mut self) {
-        self.publish_shutdown_risk();
         if !self.are_duties_stale {
             return;
         }
@@ -417,13 +416,15 @@ impl CoreLoop {
             sender.paths.next_deadline(),
             self.refused_packets.next_deadline(),
             self.are_duties_stale.then_some(self.duties_due_at),
-            self.shutdown_risk.due_at,
             self.core.recorder.as_ref().and_then(Recorder::next_deadline),
         ];
         let poll_only = self.has_backlog || !sender.link_changes.is_empty();
         self.poller.set_sources((self.core.mailbox.as_fd(), self.core.gate.as_fd()), &sender.paths)?;
         drop(sender);
 
+        if !poll_only {
+            std::thread::sleep(self.pacing.pause(clock::now(), self.core.controller.keepalive()));
+        }
         let ready = self.poller.wait(due.into_iter().flatten().min(), poll_only)?;
         self.core.sender.lock().paths.set_readable(ready.ports);
         // Messages left over from the last iteration may already have consumed their wakeup.

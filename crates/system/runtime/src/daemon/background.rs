@@ -3,6 +3,7 @@
 use crate::admin::control::clients::ControlClients;
 use crate::messages::LoopSender;
 use crate::resources::readiness::ReadinessTester;
+use hearth_agents::script::Inhibitor;
 use hearth_api::Reply;
 use hearth_controller::{ComputedPlacement, Deferred, Input, Review};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -22,10 +23,12 @@ pub(crate) fn compute_placement(number: u64, placement: Deferred<ComputedPlaceme
 /// The handle of the task that computes the newest review.
 pub(crate) type ReviewSender = watch::Sender<Option<Deferred<Review>>>;
 
-/// Starts the task that computes reviews one at a time, and passes their results on.
+/// Starts the task that computes reviews one at a time, passes their results on, and blocks a shutdown that would
+/// leave a group without a node.
 pub(crate) fn start_reviewer(readiness: ReadinessTester, to_loop: LoopSender) -> ReviewSender {
     let (sender, mut reviews) = watch::channel(None::<Deferred<Review>>);
     tokio::spawn(async move {
+        let (mut shutdown, mut shutdown_risk) = (Inhibitor::for_shutdown(), None);
         while reviews.changed().await.is_ok() {
             let newest = reviews.borrow_and_update().clone();
             let Ok(Some(review)) = tokio::task::spawn_blocking(move || newest.map(|it| it.get().clone())).await else {
@@ -33,9 +36,23 @@ pub(crate) fn start_reviewer(readiness: ReadinessTester, to_loop: LoopSender) ->
             };
             readiness.observe(review.remote_groups);
             review.report.into_iter().for_each(|report| to_loop.send_input(Input::Reviewed(report)));
+
+            let describe = move || describe_shutdown_risk(review.stranded_groups.get());
+            if let Ok(risk) = tokio::task::spawn_blocking(describe).await
+                && risk != shutdown_risk
+            {
+                shutdown.set_reason(risk.clone());
+                shutdown_risk = risk;
+            }
         }
     });
     sender
+}
+
+fn describe_shutdown_risk(stranded_groups: &[String]) -> Option<String> {
+    let (first, others) = stranded_groups.split_first()?;
+    let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    Some(format!("No other node can run {first}{others}; see hearth status"))
 }
 
 /// The handle of a task that computes deferred replies one at a time.

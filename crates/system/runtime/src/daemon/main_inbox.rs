@@ -47,10 +47,7 @@ fn boot_note_text(message: &MainMessage) -> Option<&LazyText> {
             Output::WriteBootNote { text } => Some(text),
             _ => None,
         },
-        MainMessage::Duties(_)
-        | MainMessage::HoldsResources(_)
-        | MainMessage::ShutdownRisk(_)
-        | MainMessage::AboutToReset(..) => None,
+        MainMessage::Duties(_) | MainMessage::HoldsResources(_) | MainMessage::AboutToReset(..) => None,
     }
 }
 

@@ -73,7 +73,6 @@ pub(crate) struct MainThread {
     fence_metadata: devices::MetadataCache,
     disk_locks: TiebreakerThread,
     suspend: Inhibitor,
-    shutdown: Inhibitor,
     clients: ControlClients,
     reply_worker: ReplyWorker,
     reviews: background::ReviewSender,
@@ -165,7 +164,6 @@ impl MainThread {
             fence_metadata: devices::MetadataCache::default(),
             disk_locks,
             suspend: Inhibitor::for_suspend(),
-            shutdown: Inhibitor::for_shutdown(),
             reply_worker: ReplyWorker::start(clients.clone()),
             reviews,
             clients,
@@ -211,7 +209,6 @@ impl MainThread {
                             MainMessage::Output(output) => reason = self.execute_output(*output).or(reason),
                             MainMessage::Duties(duties) => self.addresses.on_duties(&self.config, *duties),
                             MainMessage::HoldsResources(holds) => self.suspend.set_reason(holds.then(|| SUSPEND_REASON.into())),
-                            MainMessage::ShutdownRisk(reason) => self.shutdown.set_reason(reason),
                             MainMessage::AboutToReset(resources, done) => {
                                 tracing::error!("resetting this machine now: {resources} has not stopped");
                                 self.history.sync(done);
