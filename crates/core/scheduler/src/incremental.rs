@@ -28,6 +28,8 @@ pub struct IncrementalPlanner {
     targets: Arc<Targets>,
     #[serde(skip)]
     actions: Arc<ActionGraph>,
+    #[serde(skip)]
+    is_placement_expired: bool,
 }
 
 /// The placement that resources.crm gives for one cluster state. This is the expensive part of a plan.
@@ -48,6 +50,21 @@ impl IncrementalPlanner {
     /// computed. Returns the groups whose plan may have changed, or `None` for all of them.
     pub fn advance_to_placement(&mut self, placement: &ComputedPlacement) -> Option<BTreeSet<GroupId>> {
         self.advance_with(&placement.inputs.0, &placement.inputs.1, |_| placement.clone())
+    }
+
+    /// Advances to a cluster state that differs from the previous one only by the planner's own actions, and keeps the
+    /// placement. Returns the groups whose plan may have changed, or `None` for all of them.
+    pub fn advance_keeping_placement(&mut self, state: &ClusterState, view: &LiveView) -> Option<BTreeSet<GroupId>> {
+        self.advance_with(state, view, |planner| ComputedPlacement {
+            inputs: (state.clone(), view.clone()),
+            transition: planner.transition.clone(),
+            targets: planner.targets.clone(),
+        })
+    }
+
+    /// Makes the next advance compute a placement, even if nothing has changed.
+    pub fn expire_placement(&mut self) {
+        self.is_placement_expired = true;
     }
 
     /// Discards the cache, so that the next plan evaluates every group.
@@ -153,7 +170,7 @@ impl IncrementalPlanner {
     /// Returns true if the cached placement is still valid: only the states of resources have changed, and the
     /// placement depends on none of them.
     fn is_placement_valid(&self, state: &ClusterState, view: &LiveView, affected: &BTreeSet<GroupId>) -> bool {
-        let Some((previous, _)) = &self.inputs else { return false };
+        let Some((previous, _)) = self.inputs.as_ref().filter(|_| !self.is_placement_expired) else { return false };
         // A provisional placement holds only while the awaited instance can start.
         let component_of = |id: &GroupId| self.actions.component_of(&state.model.group(id)?.resources[0].id);
         let awaited = self.targets.values().filter_map(|target| target.awaited_instance.as_ref());
@@ -178,6 +195,10 @@ impl IncrementalPlanner {
     /// Installs a new placement, and returns the groups whose target has changed.
     fn replace_targets(&mut self, placement: ComputedPlacement) -> Vec<GroupId> {
         let ComputedPlacement { transition, targets: next, .. } = placement;
+        self.is_placement_expired = false;
+        if Arc::ptr_eq(&next, &self.targets) {
+            return Vec::new();
+        }
         let has_changed = |(id, target): &(&GroupId, &GroupTarget)| {
             !self.targets.get(*id).is_some_and(|previous| previous.is_equivalent(target))
         };

@@ -124,7 +124,7 @@ impl Simulator {
         let mut world = Simulator::new(layout, seed, mutant);
         world.site.nodes().for_each(|node| world.act(&Act::Start(node)));
         world.run(Duration::from_secs(5));
-        assert!(check::health_problem(&world.site).is_none(), "seed {seed}");
+        assert_eq!(check::health_problem(&world.site), None, "seed {seed}");
         world
     }
 

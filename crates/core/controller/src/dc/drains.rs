@@ -4,11 +4,12 @@
 //! takes a group back whose start hangs.
 
 use crate::Severity;
+use crate::background::is_large_cluster;
 use crate::cluster::Cluster;
 use crate::context::ContextMut;
 use crate::dc::Dc;
 use crate::requests::Requests;
-use crate::requests::overrides::{describe_harm, groups_down, settled_plan};
+use crate::requests::overrides::{are_groups_up, describe_harm, groups_down, settled_plan};
 use crate::resources::blocked_starts::delayed_operation;
 use hearth_cib::{ClusterState, DrainGuard, Entry, NodeState, Override, RequestKind, RequestLabel};
 use hearth_types::{GroupId, NodeName};
@@ -27,7 +28,9 @@ impl Dc {
     pub(crate) fn follow_drains(&mut self, cx: &mut ContextMut<'_>, requests: &mut Requests) {
         let Some(state) = cx.cluster.cluster_state().filter(|state| !state.overrides.drains.is_empty()) else { return };
         let is_current = cx.cluster.state_with_pending().is_some_and(|pending| pending.applied == state.applied);
-        if !is_current || self.drains_checked_at.replace(state.applied) == Some(state.applied) {
+        // The planner of a large cluster pauses between its steps. The state in such a pause is not worth another plan.
+        let is_planning = is_large_cluster(state) && !self.planning.is_complete();
+        if !is_current || is_planning || self.drains_checked_at.replace(state.applied) == Some(state.applied) {
             return;
         }
         let mut drains = state.overrides.drains.iter();
@@ -64,20 +67,16 @@ impl Dc {
         node: &NodeName,
         guard: &DrainGuard,
     ) -> Option<DrainStep> {
-        let (is_drained, down) = (state.overrides.standby.contains_key(node), groups_down(state, &guard.groups));
+        let (is_drained, down) = (state.overrides.standby.contains_key(node), || groups_down(state, &guard.groups));
         let is_emptying = is_drained && state.resources_active_on(node).next().is_some();
-        if down.is_empty() && !is_emptying {
+        if !is_emptying && are_groups_up(state, &guard.groups) {
             return Some(DrainStep::EndWatch);
         }
 
-        let hanging = down.iter().filter(|group| {
+        let hanging = (!is_drained).then(down).into_iter().flatten().filter(|group| {
             let is_elsewhere = state.assignments.get(&group.id).is_some_and(|assignment| assignment.node != *node);
             let is_requested = state.placements.get(&group.id).is_some_and(|placement| placement.allows_node(node));
-            !is_drained
-                && is_elsewhere
-                && !is_requested
-                && !group.is_instance()
-                && delayed_operation(state, group).is_some()
+            is_elsewhere && !is_requested && !group.is_instance() && delayed_operation(state, group).is_some()
         });
         let hanging: Vec<GroupId> = hanging.map(|group| group.id.clone()).collect();
         if !hanging.is_empty() && state.check_node_assignable(node).is_ok() {
@@ -86,7 +85,7 @@ impl Dc {
 
         let (alive, plan) = settled_plan(cluster, state, || self.live_view(cluster))?;
         let may_undo = guard.may_undo && is_drained && !(is_emptying && state.is_admitted(node));
-        let harm = may_undo.then(|| describe_harm(cluster, state, &alive, &plan, &down)).flatten();
+        let harm = may_undo.then(|| describe_harm(cluster, state, &alive, &plan, &Vec::from_iter(down()))).flatten();
         // A node that is silent or still probing may yet get the groups, and fail to start them.
         let is_undecided = |(name, it): (&NodeName, &NodeState)| {
             state.is_admitted(name) && !(alive.alive.contains(name) && it.has_probed)

@@ -50,6 +50,9 @@ pub(crate) struct PlanningState {
     /// The placement that the driver is computing, and whether it has finished.
     #[serde(skip)]
     requested_placement: Option<(Deferred<ComputedPlacement>, bool)>,
+    /// True if the planner has kept its placement across its own entries, and must compute a new one once no group is pending.
+    #[serde(skip)]
+    is_placement_kept: bool,
     /// The number of placements that were requested since one was last used.
     #[serde(skip)]
     placement_attempts: u32,
@@ -69,7 +72,7 @@ impl PlanningState {
 
     /// Returns true if no group is waiting to be planned.
     pub(crate) fn is_complete(&self) -> bool {
-        self.pending_groups.is_empty() && self.requested_placement.is_none()
+        self.pending_groups.is_empty() && self.requested_placement.is_none() && !self.is_placement_kept
     }
 
     /// Marks `groups` as needing a plan, or all groups if it is `None`.
@@ -88,6 +91,9 @@ impl PlanningState {
         alive: &LiveView,
         request_placement: impl FnOnce(Deferred<ComputedPlacement>),
     ) -> bool {
+        if self.pending_groups.is_empty() && std::mem::take(&mut self.is_placement_kept) {
+            self.planner.expire_placement();
+        }
         if let Some((placement, _)) = self.requested_placement.take() {
             let groups = self.planner.advance_to_placement(placement.get());
             self.mark_pending(state, groups);
@@ -112,6 +118,17 @@ impl PlanningState {
         let groups = self.planner.advance(state, alive);
         self.mark_pending(state, groups);
         true
+    }
+
+    /// Lets the pending groups follow the same placement as the entries that have led from `planned` to `proposed`. They are
+    /// parts of one plan, and a new placement for each part would make a move of many groups take quadratic time.
+    fn keep_placement(&mut self, planned: &ClusterState, proposed: &ClusterState, alive: &LiveView) {
+        let has_placement = is_large_cluster(planned) && !alive.model.rules.is_empty();
+        if has_placement && proposed.applied != planned.applied && !self.pending_groups.is_empty() {
+            let groups = self.planner.advance_keeping_placement(proposed, alive);
+            self.mark_pending(proposed, groups);
+            self.is_placement_kept = true;
+        }
     }
 
     /// Returns true if groups that the throttle has deferred may be planned now.
@@ -148,6 +165,11 @@ impl Dc {
         // One nanosecond later counts as a new input, with a new budget.
         let next_input = self.planning.continues_next_input.then_some(Timestamp(cluster.last_wake_at().0 + 1));
         next_input.or(self.planning.throttle.due_at().filter(|at| *at > cluster.last_wake_at()))
+    }
+
+    /// Withdraws the request for another input. Only [`Dc::propose_plan`] renews it, so a DC that may not plan does not spin.
+    pub(crate) fn pause_planning(&mut self) {
+        self.planning.continues_next_input = false;
     }
 
     /// Records that the driver has finished the placement with this number.
@@ -191,7 +213,6 @@ impl Dc {
         fx: &mut Effects,
     ) {
         self.planning.begin_input(cluster.last_wake_at());
-        self.planning.continues_next_input = false;
         if propose_adoptions(cluster, requests, fencing, fx) {
             return;
         }
@@ -224,7 +245,7 @@ impl Dc {
 
         let groups = self.planning.next_batch(&state, &alive);
         let mut actions = self.planning.planner.plan_for(&groups).into_iter();
-        self.last_plan_inputs = Some((state.applied, alive, state.epoch.clone()));
+        self.last_plan_inputs = Some((state.applied, alive.clone(), state.epoch.clone()));
         for action in actions.by_ref().take(self.planning.entry_budget) {
             self.planning.entry_budget -= 1;
             if let Some(group) = self.planning.throttle.count_entry(self.planning.input_at, &action.entry) {
@@ -242,6 +263,9 @@ impl Dc {
         if actions.next().is_some() {
             // The remaining actions will be found again when these groups are replanned.
             self.planning.pending_groups.extend(groups.iter().filter_map(|id| state.model.group_position(id)));
+        }
+        if let Some(proposed) = cluster.state_with_pending() {
+            self.planning.keep_placement(&state, proposed, &alive);
         }
         self.planning.continues_next_input = !self.planning.is_complete();
     }

@@ -178,6 +178,7 @@ impl Node {
     /// Proposes all entries that are due, if this node is the DC and is able to decide.
     pub(super) fn propose_due_entries(&mut self, now: Timestamp) {
         let verifier = self.verifier.take();
+        self.dc.pause_planning();
         if !self.cluster.is_dc() || self.cluster.cannot_write() || !self.lease.confirmed() {
             self.cluster.forget_proposals();
             self.dc.forget_plans();

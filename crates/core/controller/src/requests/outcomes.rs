@@ -2,6 +2,7 @@
 //! have changed are evaluated again.
 
 use super::overrides::describe_failed_start;
+use crate::background::is_large_cluster;
 use crate::cluster::Cluster;
 use crate::requests::overrides::{absent_peer_note, override_outcome};
 use crate::requests::{CommandGoal, PendingCommand, is_request_applied};
@@ -180,8 +181,10 @@ pub(crate) fn command_outcome(
         }
         let is_new = checked.replace(state.applied) != Some(state.applied);
         let began = *began.get_or_insert(state.applied);
-        return is_new.then(|| {
-            override_outcome(cluster, state, (change, began, undo_reason), &command.groups, took_ms, alive)
+        // In a large cluster, a plan for each of the many intermediate states would take longer than the command itself.
+        let may_plan = if is_large_cluster(state) { command.outcomes.is_stall_check_due(state, now) } else { is_new };
+        return (is_new || may_plan).then(|| {
+            override_outcome(cluster, state, (change, began, undo_reason), &command.groups, (took_ms, may_plan), alive)
         })?;
     }
 

@@ -95,9 +95,17 @@ fn success_message(state: &ClusterState, change: &Override) -> String {
 }
 
 /// Returns those of `groups` that should be running and are not.
-pub(crate) fn groups_down<'a>(state: &'a ClusterState, groups: &[GroupId]) -> Vec<&'a GroupSpec> {
+pub(crate) fn groups_down<'a>(
+    state: &'a ClusterState,
+    groups: &[GroupId],
+) -> impl DoubleEndedIterator<Item = &'a GroupSpec> {
     let is_down = |group: &&GroupSpec| !state.is_running(group) && !state.overrides.enabled_members(group).is_empty();
-    groups.iter().filter_map(|id| state.model.group(id)).filter(is_down).collect()
+    groups.iter().filter_map(|id| state.model.group(id)).filter(is_down)
+}
+
+/// Returns true if none of `groups` is down. The search begins at the end, because groups move in the order of the list.
+pub(crate) fn are_groups_up(state: &ClusterState, groups: &[GroupId]) -> bool {
+    groups_down(state, groups).next_back().is_none()
 }
 
 /// Returns the plan and its inputs, unless a node is still working on a resource or the plan has further steps.
@@ -116,12 +124,13 @@ pub(crate) fn settled_plan(
 
 /// Returns the reply to an override command that has completed or cannot make further progress, and `None` while it is
 /// in progress. `groups` lists the groups that should be running afterwards. Sets `undo_reason` once the DC has undone a drain.
+/// Only with `may_plan` is the planner asked whether the command has stalled.
 pub(super) fn override_outcome(
     cluster: &Cluster,
     state: &ClusterState,
     (change, began, undo_reason): (&Override, Index, &mut Option<String>),
     groups: &[GroupId],
-    took_ms: u64,
+    (took_ms, may_plan): (u64, bool),
     alive: impl FnOnce() -> LiveView,
 ) -> Option<Reply> {
     let guard = if let Override::Standby(node) = change { state.overrides.drains.get(node) } else { None };
@@ -131,9 +140,8 @@ pub(super) fn override_outcome(
         return Some(Reply::Failed { reason, help: Some("see `hearth timeline`".to_owned()) });
     }
 
-    let down = groups_down(state, groups);
     let unfinished = unfinished_group(state, change).filter(|_| undo_reason.is_none());
-    if unfinished.is_none() && down.is_empty() {
+    if unfinished.is_none() && are_groups_up(state, groups) {
         if let Some(reason) = undo_reason {
             let help =
                 "fix that, run `hearth clear`, and repeat the command; --force drains the node anyway".to_owned();
@@ -143,7 +151,11 @@ pub(super) fn override_outcome(
         return Some(Reply::Done { text: success_message(state, change), took_ms, notes: notes.collect() });
     }
 
-    let (_, plan) = settled_plan(cluster, state, alive).filter(|_| guard.is_none())?;
+    if guard.is_some() || !may_plan {
+        return None;
+    }
+    let (_, plan) = settled_plan(cluster, state, alive)?;
+    let down: Vec<&GroupSpec> = groups_down(state, groups).collect();
     let label = |group: &GroupSpec| cluster.config().group_label(&group.id).to_owned();
     let explain =
         |group: &GroupSpec| format!("{} is not running: {}", label(group), explain_group_state(state, &plan, group));
