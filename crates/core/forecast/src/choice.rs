@@ -16,19 +16,27 @@ impl ForecastInputs<'_> {
     pub(crate) fn groups_confined_to(&self, lost: &NodeName, cache: &ModelCache) -> BTreeSet<GroupId> {
         let (state, model) = (self.cluster_state, &self.view.model);
         let compile = || {
-            CompiledModel::new(Rules::new(lasting_choices(model.rules.scored_model()), 0), model.failure_policy.clone())
+            let lasting = lasting_choices(model.rules.scored_model());
+            match lasting == *model.rules.scored_model() {
+                true => model.clone(),
+                false => CompiledModel::new(Rules::new(lasting, 0), model.failure_policy.clone()),
+            }
         };
-        let model = cache.lasting_model.get_or_init(compile).clone();
-        let others = state.node_order.iter().filter(|node| *node != lost);
-        let healthy = HealthyPreview::new(self.settings, &state.model, model).with_nodes(others).settled();
+        let mut members_by_node = cache.lasting_members.borrow_mut();
+        let members = members_by_node.entry(lost.clone()).or_insert_with(|| {
+            let model = cache.lasting_model.get_or_init(compile).clone();
+            let others = state.node_order.iter().filter(|node| *node != lost);
+            let healthy = HealthyPreview::new(self.settings, &state.model, model).with_nodes(others).settled();
+            state.model.groups.iter().map(|group| healthy.running_members(group)).collect()
+        });
 
         let is_served =
-            |group: &&GroupSpec| healthy.running_members(group) >= state.included_members(group).len().max(1);
-        let (served, others): (Vec<_>, Vec<_>) = state.model.groups.iter().partition(is_served);
-        let served_roles: BTreeSet<_> = served.iter().filter_map(|group| group.clone_role()).collect();
+            |(group, members): &(&GroupSpec, &usize)| **members >= state.included_members(group).len().max(1);
+        let (served, others): (Vec<_>, Vec<_>) = state.model.groups.iter().zip(&*members).partition(is_served);
+        let served_roles: BTreeSet<_> = served.iter().filter_map(|(group, _)| group.clone_role()).collect();
         let confined =
-            others.into_iter().filter(|group| group.clone_role().is_none_or(|role| !served_roles.contains(&role)));
-        confined.map(|group| group.id.clone()).collect()
+            others.into_iter().filter(|(group, _)| group.clone_role().is_none_or(|role| !served_roles.contains(&role)));
+        confined.map(|(group, _)| group.id.clone()).collect()
     }
 }
 

@@ -9,6 +9,7 @@
 
 extern crate alloc;
 
+mod cache;
 mod change;
 mod choice;
 pub mod dry_run;
@@ -22,13 +23,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use alloc::{format, vec};
-use core::cell::OnceCell;
 use hearth_api::LossView;
 use hearth_cib::ClusterState;
 use hearth_config::ClusterConfig;
-use hearth_model::CompiledModel;
 use hearth_model::graph::NodeCheck;
-use hearth_scheduler::{Destination, DestinationBlocker, DestinationSearch, LiveView, Obstacle, destinations};
+use hearth_scheduler::{Destination, DestinationBlocker, LiveView, Obstacle, destinations};
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
 pub use change::groups_stranded_by;
@@ -38,6 +37,7 @@ pub use risk::Risk;
 pub use summary::{describe_choice, protection_summary, status_summary};
 pub use takeover::{releases_data_unfenced, takeover_policy};
 
+use cache::ModelCache;
 use takeover::TakeoverOutcome;
 
 /// The inputs of a forecast.
@@ -55,14 +55,6 @@ pub struct ForecastInputs<'a> {
     pub peer_has_own_devices: bool,
     /// True if a node loses only its daemon and still answers on the network, and false if it loses power.
     pub is_host_up: bool,
-}
-
-/// The results that depend only on the resources and constraints, so that the losses of all nodes can share them.
-#[derive(Default)]
-struct ModelCache {
-    search: DestinationSearch,
-    /// The model without bans and other temporary choices.
-    lasting_model: OnceCell<CompiledModel>,
 }
 
 /// The effect of the loss of one node on one group.
@@ -223,14 +215,15 @@ impl ForecastInputs<'_> {
             Some(after) => self.owner(group) == Some(lost) && after.check_no_second_owner(group, node).is_err(),
             None => true,
         };
-        let predicted = cache.search.run(&takeover::state_after_confirm_off(self.cluster_state, lost), &view, is_held);
+        let predicted =
+            cache.destinations(&takeover::state_after_confirm_off(self.cluster_state, lost), &view, is_held);
         let mut outcome =
             LossOutcome { inputs: self, cache, lost, destinations: &predicted, blocking_risk, confined_groups: None };
 
         // A clone survives as long as one instance in the same role does.
         let is_served = |(_, destination): &(&GroupSpec, &Destination)| destination.members > 0;
         let served: BTreeSet<_> =
-            groups.iter().zip(&predicted).filter(is_served).filter_map(|(group, _)| group.clone_role()).collect();
+            groups.iter().zip(&*predicted).filter(is_served).filter_map(|(group, _)| group.clone_role()).collect();
 
         let mut losses = Vec::new();
         for (index, group) in running() {

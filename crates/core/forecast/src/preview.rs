@@ -121,7 +121,7 @@ impl<'a> HealthyPreview<'a> {
         let mut seen = Vec::new();
         while !seen.contains(&self.cluster_state.may_be_active) {
             seen.push(self.cluster_state.may_be_active.clone());
-            let destinations = self.cache.search.run(&self.cluster_state, &self.view, |_, _| false);
+            let destinations = self.cache.destinations(&self.cluster_state, &self.view, |_, _| false);
             self.apply_destinations(&destinations);
             let waits = |it: &Destination| matches!(it.blocker, Some(DestinationBlocker::Predecessor(_)));
             if !destinations.iter().any(waits) && !self.resources.resources().any(|(_, spec)| spec.is_promoted_role()) {

@@ -349,18 +349,28 @@ impl<'a> IndexedModel<'a> {
 
     /// Fills in the colocation lists of each item from the edges.
     fn link_colocations(&mut self) {
-        let mut colocations = vec![Colocations::default(); self.items.len()];
-        for (index, edge) in self.edges.iter().enumerate() {
-            colocations[edge.dependent].as_dependent.push(index);
-            colocations[edge.primary].as_primary.push(index);
+        let mut unsorted = vec![Colocations::default(); self.items.len()];
+        let mut colocations = unsorted.clone();
+        for (index, edge) in self.edges.iter().enumerate().rev() {
+            unsorted[edge.dependent].as_dependent.push(index);
+            unsorted[edge.primary].as_primary.push(index);
         }
-        let ranks = self.colocation_ranks();
+        // Visiting the other ends by rank gives the order of `sort` without comparing the edges of large sets.
+        let (sorted, mut ranks) = (self.items_by_rank(), vec![0; self.items.len()]);
+        for (rank, item) in sorted.into_iter().enumerate() {
+            ranks[item] = rank;
+            for index in &unsorted[item].as_primary {
+                colocations[self.edges[*index].dependent].as_dependent.push(*index);
+            }
+            for index in &unsorted[item].as_dependent {
+                colocations[self.edges[*index].primary].as_primary.push(*index);
+            }
+        }
         let sort = |colocations: &mut Colocations| {
             // Of two colocations between the same items, the later one is applied first.
             colocations.as_dependent.sort_by_cached_key(|index| (ranks[self.edges[*index].primary], Reverse(*index)));
             colocations.as_primary.sort_by_cached_key(|index| (ranks[self.edges[*index].dependent], Reverse(*index)));
         };
-        colocations.iter_mut().for_each(sort);
 
         for group in 0..self.items.len() {
             let children = self.items[group].children.clone();
@@ -389,9 +399,9 @@ impl<'a> IndexedModel<'a> {
         self.items.iter_mut().zip(colocations).for_each(|(item, colocations)| item.colocations = colocations);
     }
 
-    /// Returns the rank by which colocations with each item are sorted: higher priority first, then clones before groups
+    /// Returns the items in the order of the colocations with them: higher priority first, then clones before groups
     /// before primitives, then promotable clones first, then by name.
-    fn colocation_ranks(&self) -> Vec<usize> {
+    fn items_by_rank(&self) -> Vec<usize> {
         let key = |item: usize| {
             let entry = &self.items[item];
             let unit_info = &self.units[entry.unit];
@@ -403,10 +413,9 @@ impl<'a> IndexedModel<'a> {
             (-self.priority(item), Reverse(entry.kind), !unit_info.promotable, name.text.as_str())
         };
 
-        let (mut sorted, mut ranks) = (Vec::from_iter(0..self.items.len()), vec![0; self.items.len()]);
+        let mut sorted = Vec::from_iter(0..self.items.len());
         sorted.sort_by_cached_key(|item| key(*item));
-        sorted.into_iter().enumerate().for_each(|(rank, item)| ranks[item] = rank);
-        ranks
+        sorted
     }
 
     /// Returns the primitives that one end of an order names.
