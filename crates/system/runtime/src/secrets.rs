@@ -25,17 +25,20 @@ pub fn collect(add: impl FnOnce(&mut Secrets)) {
     Arc::make_mut(&mut SECRETS.write().unwrap_or_else(PoisonError::into_inner)).merge(found);
 }
 
-/// Remembers the secrets in the texts of a configuration. The daemon reads the same texts every few seconds, so a
-/// repetition is skipped.
+/// Remembers the secrets in the texts of a configuration. The daemon reads the same texts every few seconds, and a change
+/// reads the old and the new ones in turn, so a repetition is skipped.
 pub fn collect_sources(sources: &Sources) {
-    static LAST_SOURCES: Mutex<Option<Sources>> = Mutex::new(None);
-    let mut last_sources = LAST_SOURCES.lock().unwrap_or_else(PoisonError::into_inner);
-    if last_sources.replace(sources.clone()).as_ref() == Some(sources) {
+    static RECENT_TEXTS: Mutex<[[Option<String>; 4]; 2]> = Mutex::new([const { [const { None }; 4] }; 2]);
+    let kinds = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm, FileKind::Authkeys];
+    let texts = kinds.map(|kind| sources.text(kind).map(str::to_owned));
+    let mut recent = RECENT_TEXTS.lock().unwrap_or_else(PoisonError::into_inner);
+    if recent.contains(&texts) {
         return;
     }
 
-    let kinds = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm, FileKind::Authkeys];
     collect(|secrets| secrets.add_files(kinds.into_iter().filter_map(|kind| Some((kind, sources.text(kind)?)))));
+    recent.swap(0, 1);
+    recent[0] = texts;
 }
 
 /// Remembers the secrets in a parsed configuration. Returns true if one of its names contains a secret.

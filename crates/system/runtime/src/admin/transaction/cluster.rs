@@ -11,6 +11,7 @@ use hearth_api::{
 };
 use hearth_config::{Config, Sources};
 use hearth_types::{ConfigVersion, NodeName};
+use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 /// The time limit for a query to the controller.
@@ -24,13 +25,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct ClusterClient<'a> {
     pub(super) transaction: &'a Transaction,
     pub(super) history: History,
+    /// The results of [`ClusterClient::parse_as`]. A review needs the same files several times.
+    parsed: RefCell<Vec<(Sources, Option<Config>)>>,
 }
 
 impl ClusterClient<'_> {
     /// Reads the configuration history. If `for_change` is true, fails unless the cluster can commit a new version now.
     pub(super) fn open(transaction: &Transaction, for_change: bool) -> Result<ClusterClient<'_>, ChangeError> {
         match transaction.query_controller(Request::History { for_change }, QUERY_TIMEOUT)? {
-            Reply::History { history } => Ok(ClusterClient { transaction, history: *history }),
+            Reply::History { history } => {
+                Ok(ClusterClient { transaction, history: *history, parsed: RefCell::default() })
+            }
             other => Err(reply_error(other)),
         }
     }
@@ -67,7 +72,13 @@ impl ClusterClient<'_> {
     /// Parses `files` as `node` would, but with the interfaces and programs of this node. Returns `None` if they have errors.
     pub(super) fn parse_as(&self, node: &str, files: &ConfigFiles) -> Option<Config> {
         let sources = with_files(&self.transaction.deploy.running_sources(), files);
-        hearth_config::parse(&Sources { nodeinfo: Some(node.to_owned()), ..sources }, &self.environment()).config
+        let (sources, mut parsed) = (Sources { nodeinfo: Some(node.to_owned()), ..sources }, self.parsed.borrow_mut());
+        if let Some((_, config)) = parsed.iter().find(|(known, _)| *known == sources) {
+            return config.clone();
+        }
+        let config = hearth_config::parse(&sources, &self.environment()).config;
+        parsed.push((sources, config.clone()));
+        config
     }
 
     /// Runs a file operation on `node`. The outer error means that this daemon is stopping. The inner
