@@ -22,6 +22,11 @@ impl ClusterState {
         !self.has_rules_of(7) || !self.is_stateless_on_lost_node(resource, node)
     }
 
+    /// Returns true if a resource may be active on `node`, and could start elsewhere only after its stop.
+    pub fn awaits_any_stop_on(&self, node: &NodeName) -> bool {
+        self.resources_active_on(node).any(|id| self.awaits_stop(id, node))
+    }
+
     /// Returns true if the resource has stopped on every node whose stop must be awaited.
     pub(crate) fn has_stopped(&self, resource: &ResourceId) -> bool {
         !self.active_nodes(resource).any(|node| self.awaits_stop(resource, node))

@@ -115,6 +115,11 @@ impl ForecastInputs<'_> {
             return blocked(Risk::Isolated { node: peer.clone() });
         }
 
+        // A node whose ha.cf already lists a third one never continues alone.
+        if self.settings.nodes.len() > 2 {
+            return blocked(Risk::NoQuorum);
+        }
+
         let mut decision = decide_takeover(policy, TakeoverSituation::Survivor, &evidence, AFTER_TIMEOUTS);
         if decision == TakeoverDecision::Fence {
             if let Some(risk) = self.fencing_risk(peer, lost) {

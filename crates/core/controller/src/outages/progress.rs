@@ -67,16 +67,20 @@ impl Outages {
     /// Examines every group in the first state of an epoch. If that state shows a group running on a node that this one had declared
     /// lost, this node has lost a split, and the group was never down. The owner records any interruption of its own.
     pub(crate) fn begin_epoch(&mut self, state: &ClusterState) {
-        self.incidents.retain(|id, incident| {
+        let mut incidents = std::mem::take(&mut self.incidents);
+        incidents.retain(|id, incident| {
             let has_waited = incident.downtime.as_ref().is_some_and(|downtime| downtime.assigned_at.is_none());
             let is_running = |(group, node): (&GroupSpec, &NodeName)| {
+                let wanted = self.wanted_members(state, group);
                 state.is_admitted(node)
                     && state.nodes[node].has_probed
-                    && group.resources.iter().all(|member| is_started(state, &member.id, node))
+                    && !wanted.is_empty()
+                    && wanted.iter().all(|member| is_started(state, &member.id, node))
             };
             let is_disproved = || state.model.group(id).zip(incident.node.as_ref()).is_some_and(is_running);
             !(has_waited && matches!(incident.cause, OutageCause::Silent(_)) && is_disproved())
         });
+        self.incidents = incidents;
         self.recheck_all(state);
     }
 

@@ -122,7 +122,7 @@ impl ReportContext<'_> {
         // A pair that may not continue without its peer never marks it as lost.
         let is_lost =
             member.is_some_and(|node| node.member == MemberState::Lost) || (admitted && state == NodeState::Dead);
-        let may_be_running = |it: &ClusterState| it.resources_active_on(name).any(|id| it.awaits_stop(id, name));
+        let may_be_running = |state: &ClusterState| state.awaits_any_stop_on(name);
         let unclean = unclean || (is_lost && !peer.is_alive() && cluster_state.is_some_and(may_be_running));
 
         let was_seen = peer.last_received_at > Timestamp::ZERO;

@@ -146,6 +146,10 @@ impl ReportContext<'_> {
         // A group that is stopped in maintenance needs no reason, because the notice about maintenance follows.
         let is_paused = is_dead(view) && state.maintenance_of(&group.id).is_some() && view.state == RunState::Stopped;
         let mut services = group.resources.iter().zip(members).filter(|(spec, _)| !spec.is_check());
+        // In a split, the owner of a pair also keeps the members that this node has released.
+        let is_pair = self.cluster.pair_peer().is_some();
+        let may_be_running =
+            |it: &&ResourceView| it.state == RunState::Unknown || (is_pair && it.state == RunState::Stopped);
         GroupDown {
             id: view.id.clone(),
             label: view.label().to_owned(),
@@ -153,7 +157,7 @@ impl ReportContext<'_> {
             state: view.state.clone(),
             stuck: stuck.and_then(|member| Some((member.id.clone(), member.node.clone()?))),
             missing: down.iter().filter(|_| is_serving).map(|member| member.id.clone()).collect(),
-            is_unknown: !down.is_empty() && down.iter().all(|member| member.state == RunState::Unknown),
+            is_unknown: down.iter().any(|it| it.state == RunState::Unknown) && down.iter().all(may_be_running),
             is_untouched: is_dead(view) && !is_paused && self.is_left_untouched(state, group),
             lacks_only_checks: group.resources.iter().any(|it| it.is_check())
                 && services.all(|(_, it)| it.state == RunState::Started),

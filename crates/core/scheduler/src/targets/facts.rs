@@ -29,7 +29,7 @@ pub fn promotion_score(state: &ClusterState, model: &Model, primitive: &str, nod
 
 /// Returns true if a node is not a member, and still has resources that cannot fail over yet.
 pub(crate) fn awaits_fence(state: &ClusterState, node: &NodeName) -> bool {
-    !state.is_admitted(node) && state.resources_active_on(node).any(|id| state.awaits_stop(id, node))
+    !state.is_admitted(node) && state.awaits_any_stop_on(node)
 }
 
 /// The inputs of a placement. It maps the top-level resources of resources.crm to the groups of the cluster state.

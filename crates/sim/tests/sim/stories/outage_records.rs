@@ -2,7 +2,7 @@
 
 use crate::seed_search::find_failing_seeds;
 use crate::stories::cluster::{A, B, IP, TestCluster, address, group, ms, script};
-use hearth_api::{OutageView, Request};
+use hearth_api::{OutageView, Request, ResourceAction};
 use hearth_controller::{Input, Output};
 use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::LinkKind;
@@ -222,6 +222,25 @@ fn a_wait_for_a_silent_owner_is_an_outage_only_if_it_was_not_serving() {
         let outages = outages(&cluster);
         assert!(outages.len() == count && outages.iter().all(|it| it.took_ms > Some(4000)), "{fault:?}: {outages:?}");
     }
+}
+
+#[test]
+fn a_disabled_member_does_not_turn_a_split_into_an_outage() {
+    let mut cluster = recording_pair(|layout| layout.variants[0][0].resources.insert(1, script("drbddisk")));
+    cluster.request_and_wait(A, Request::Resource { action: ResourceAction::Stop, name: "web".into(), wait: true });
+    cluster.run(ms(3000));
+    let before = outages(&cluster);
+    play(&mut cluster, &[Act::Split(vec![A]), Act::Heal]);
+    assert_eq!(outages(&cluster), before);
+}
+
+/// Harm: the operator confirms that the owner is off, because the backup node has claimed that nobody is being served.
+#[test]
+fn during_a_split_a_waiting_group_only_may_be_down() {
+    let mut cluster = waiting_pair();
+    play(&mut cluster, &[Act::Split(vec![A])]);
+    let summary = cluster.status(B).summary;
+    assert!(summary.contains(" may be down") && !summary.contains(" is down:"), "{summary}");
 }
 
 /// Harm: the alert on `hearth_node_unclean` never fires, while a group waits for a lost node.

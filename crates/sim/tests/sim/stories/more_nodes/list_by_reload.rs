@@ -46,6 +46,17 @@ fn configuration_count(cluster: &TestCluster) -> usize {
     cluster.events(A).filter(|(_, event)| event.name == "configured").count()
 }
 
+/// Harm: the status blames `unfenced_takeover no`, which ha.cf does not contain.
+#[test]
+fn a_pair_that_awaits_its_third_node_would_lose_the_quorum() {
+    let mut cluster = start_cluster(3, 2);
+    set_node_list(&mut cluster, 3);
+    reload_or_start(&mut cluster, A);
+    let status = cluster.status(A);
+    let loss = status.groups[0].unsurvivable_loss().map(|loss| format!("{loss:?}")).unwrap_or_default();
+    assert!(loss.contains("the cluster would lose quorum"), "{loss}");
+}
+
 /// R-LEAVE-2, R-JOIN-3: the new node waits to be admitted like any node, and then votes. No resource moves.
 #[test]
 fn adding_a_node_causes_no_outage() {
