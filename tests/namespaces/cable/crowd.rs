@@ -1,4 +1,4 @@
-//! A cluster with more nodes than voters forms, loses a third of its nodes at once, and settles again.
+//! A cluster with more nodes than voters forms, loses a third of its nodes at once or is split, and settles again.
 
 use crate::slots::TestSlot;
 use crate::testbed::{ADDRESS, ADDRESS_LINE, ECHO_PORT, host_disk_root, ms, programs};
@@ -78,17 +78,61 @@ pub fn wait_for_agreement(
     })
 }
 
+fn size_and_lost_nodes() -> (usize, &'static [usize]) {
+    if crate::matrix::is_full_matrix() {
+        (LARGEST_CLUSTER, &LOST_IN_LARGEST_CLUSTER)
+    } else {
+        (SMALL_CLUSTER, &LOST_IN_SMALL_CLUSTER)
+    }
+}
+
+/// Harm: the nodes that return after a split overload the majority, whose owner then loses its lease.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_end_of_a_split_interrupts_no_client() {
+    let _slot = TestSlot::acquire();
+    let (count, cut_off) = size_and_lost_nodes();
+    let names: Vec<String> = (0..count).map(node_name).collect();
+    let hosts: Vec<&str> = names.iter().map(String::as_str).collect();
+    let mut files = config_files();
+    files.ha_cf += "auto_failback off\n";
+    let cluster = Cluster::new(&programs(), &host_disk_root(), &hosts, &files).unwrap();
+    let stalls = StallMeter::start().unwrap();
+    let client = Client::start(cluster.lab.client(), SocketAddr::new(ADDRESS.into(), ECHO_PORT), ms(10)).unwrap();
+    let observer = Observer::start(&cluster.lab, ADDRESS, ECHO_PORT, ms(50)).unwrap();
+    for name in &names {
+        cluster.start_echo_service(name, ECHO_PORT).unwrap();
+        cluster.start(name).unwrap();
+    }
+    wait_for_agreement(&cluster, &names, &names, FORMATION_TIMEOUT, "all nodes form a cluster");
+
+    let minority: Vec<String> = cut_off.iter().copied().map(node_name).collect();
+    let majority: Vec<String> = names.iter().filter(|name| !minority.contains(name)).cloned().collect();
+    let split_at = cluster.lab.split(&minority).unwrap();
+    let owner = wait_for_agreement(&cluster, &names, &majority, SETTLE_TIMEOUT, "the majority settles");
+
+    let healed_at = cluster.lab.heal().unwrap();
+    let last_owner = wait_for_agreement(&cluster, &names, &names, FORMATION_TIMEOUT, "the sides meet");
+    let to = now();
+    let (stats, stalled) = (client.stats(healed_at, to), stalls.total_stall_time(healed_at, to));
+    println!(
+        "{count} met in {:.1} s, the client waited {:.0} ms (this machine stalled {:.1} ms)",
+        millis(to - healed_at) / 1000.0,
+        millis(stats.longest_gap),
+        millis(stalled),
+    );
+    assert_eq!(observer.ownership(split_at, to).overlap, 0);
+    let log = || cluster.log_tail(&owner, 150);
+    assert!(last_owner == owner && stats.longest_gap <= ms(200) + stalled, "{last_owner}: {stats:?}\n{}", log());
+}
+
 /// R-LEDGER-2, R-LEDGER-4: seven nodes are voters and the others are plain members. Lost voters are replaced, and
 /// nothing runs twice. The cluster has 9 nodes, or 32 in `./run matrix`.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn large_cluster_survives_the_loss_of_a_third_of_its_nodes() {
     let _slot = TestSlot::acquire();
-    let (count, lost): (usize, &[usize]) = if crate::matrix::is_full_matrix() {
-        (LARGEST_CLUSTER, &LOST_IN_LARGEST_CLUSTER)
-    } else {
-        (SMALL_CLUSTER, &LOST_IN_SMALL_CLUSTER)
-    };
+    let (count, lost) = size_and_lost_nodes();
     let names: Vec<String> = (0..count).map(node_name).collect();
     let hosts: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut cluster = Cluster::new(&programs(), &host_disk_root(), &hosts, &config_files()).unwrap();

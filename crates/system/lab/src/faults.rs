@@ -84,6 +84,22 @@ impl Lab {
         self.add_drop_rules(rules)
     }
 
+    /// Drops all packets between the hosts in `side` and the other hosts. The client can still reach both sides. Returns the
+    /// time just before the fault.
+    ///
+    /// # Errors
+    /// Fails if the switch's filter cannot be changed.
+    pub fn split(&self, side: &[String]) -> anyhow::Result<u64> {
+        let mut ports = [String::new(), String::new()];
+        for name in self.host_names() {
+            for net in Net::ALL {
+                write!(ports[usize::from(side.contains(&name))], "\"{}\",", self.switch_port(&name, net)?)?;
+            }
+        }
+        let rule = |from: usize| format!("iifname {{ {} }} oifname {{ {} }}", ports[from], ports[1 - from]);
+        self.add_drop_rules(vec![rule(0), rule(1)])
+    }
+
     fn add_drop_rules(&self, rules: Vec<String>) -> anyhow::Result<u64> {
         self.drop_rules.lock().unwrap_or_else(PoisonError::into_inner).extend(rules);
         let at = crate::now();
@@ -91,7 +107,7 @@ impl Lab {
         Ok(at)
     }
 
-    /// Undoes every [`Lab::drop_packets`] and [`Lab::partition`]. Returns the time just before packets pass again.
+    /// Undoes every [`Lab::drop_packets`], [`Lab::partition`] and [`Lab::split`]. Returns the time just before packets pass again.
     ///
     /// # Errors
     /// Fails if the switch's filter cannot be changed.
