@@ -1,7 +1,7 @@
 # One Hearth node. Prepare the host first, as docs/how-to/containers.md (man hearth-containers) describes.
 services:
   hearth:
-    image: localhost/hearth:0.4.0
+    image: localhost/hearth:0.5.0
     container_name: hearth
     network_mode: host
     cap_drop: [ALL]

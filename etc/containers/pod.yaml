@@ -12,7 +12,7 @@ spec:
   terminationGracePeriodSeconds: 120
   containers:
     - name: hearth
-      image: localhost/hearth:0.4.0
+      image: localhost/hearth:0.5.0
       imagePullPolicy: Never
       securityContext:
         # With SELinux, a confined container can neither write to the host's directories nor configure its network.
