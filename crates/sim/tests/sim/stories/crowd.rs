@@ -1,8 +1,10 @@
-//! Large clusters: the nodes form a cluster, a third of them lose power at once, and the others settle.
+//! Large clusters: the nodes form a cluster, a third of them lose power at once, and the others settle. A split ends
+//! without an outage.
 //!
 //! The default sizes are moderate. `HEARTH_MACHINES=96`, which `./run matrix` sets, tests the maximum number of nodes
 //! with 1,000 groups.
 
+use crate::stories::cluster::{A, IP, TestCluster};
 use hearth_sim::check::health_problem;
 use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::{Act, Simulator};
@@ -115,4 +117,31 @@ fn a_change_of_voters_does_not_delay_the_failover_of_a_silent_owner() {
             assert!(world.violations.is_empty(), "{:?}", world.violations);
         }
     }
+}
+
+/// Harm: the nodes that return after a split change the epoch or the voters so often that the owner loses its lease.
+#[test]
+fn the_end_of_a_split_between_many_nodes_interrupts_nothing() {
+    let nodes = 32;
+    let mut cluster = TestCluster::with_layout(nodes, vec![group(&["a"], vec![address(IP)])], |layout| {
+        let timing = &mut layout.timing;
+        (timing.keepalive, timing.warntime) = (ms(1000), ms(3000));
+        (timing.deadtime, timing.initdead) = (ms(10_000), ms(20_000));
+        layout.auto_failback = false;
+    });
+    cluster.outputs = None;
+    cluster.start_all();
+    run_until_healthy(&mut cluster, ms(10_000), "formed");
+
+    cluster.split(&Vec::from_iter(failing_nodes(nodes)));
+    cluster.run(ms(25_000));
+    let owner = cluster.owner();
+    assert!(owner.is_some_and(|owner| owner != A), "{owner:?}");
+
+    cluster.restart_measurement();
+    cluster.heal();
+    cluster.run(ms(5000));
+    run_until_healthy(&mut cluster, ms(15_000), "met");
+    assert_eq!(cluster.owner(), owner);
+    cluster.assert_max_gap(0);
 }
