@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::effects::refused;
 use hearth_api::{AttributeScope, AttributeView, Reply};
-use hearth_cib::{AttributeChange, AttributeOwner, ClusterState, Entry, MAX_ATTRIBUTE_BYTES};
+use hearth_cib::{AttributeChange, AttributeOwner, Attributes, ClusterState, Entry, MAX_ATTRIBUTE_BYTES, MemberState};
 use hearth_types::{Incarnation, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -44,7 +44,8 @@ pub(crate) struct PendingAttributes {
 /// The inputs and the results of an evaluation of the pending changes. Repeating it before `valid_until` would change nothing.
 #[derive(Clone, Debug)]
 struct Evaluation {
-    state: ClusterState,
+    attributes: Attributes,
+    members: Vec<(NodeName, MemberState)>,
     incarnation: Incarnation,
     dc: Option<NodeName>,
     deadline: Option<Timestamp>,
@@ -103,6 +104,10 @@ impl PendingAttributes {
         }
         self.evaluation = None;
     }
+}
+
+fn member_states(state: &ClusterState) -> impl Iterator<Item = (NodeName, MemberState)> {
+    state.nodes.iter().map(|(name, node)| (name.clone(), node.member))
 }
 
 fn attribute_owner(of: &AttributeScope) -> Option<AttributeOwner> {
@@ -167,7 +172,8 @@ impl PendingAttributes {
     /// Returns the latest evaluation if its inputs have not changed.
     fn current_evaluation(&self, cluster: &Cluster) -> Option<&Evaluation> {
         let (evaluation, state) = self.evaluation.as_ref().zip(cluster.cluster_state())?;
-        let is_current = (&evaluation.state.attributes, &evaluation.state.nodes) == (&state.attributes, &state.nodes)
+        let is_current = evaluation.attributes == state.attributes
+            && member_states(state).eq(evaluation.members.iter().cloned())
             && (evaluation.incarnation, &evaluation.dc) == (cluster.incarnation(), &cluster.known_dc());
         is_current.then_some(evaluation)
     }
@@ -324,7 +330,9 @@ impl PendingAttributes {
         let deadline = self.next_deadline(cluster);
         let delayed = self.waiting.iter().map(|pending| pending.due_at).filter(|at| *at > now);
         let valid_until = delayed.chain(deadline).min();
-        self.evaluation = Some(Evaluation { state, incarnation, dc, deadline, valid_until });
+        let members = member_states(&state).collect();
+        self.evaluation =
+            Some(Evaluation { attributes: state.attributes, members, incarnation, dc, deadline, valid_until });
     }
 
     fn submit_due_changes(
