@@ -18,7 +18,27 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The number of extra heartbeats that may directly follow a first one. It covers the news of one failure.
+const EXTRA_HEARTBEAT_BURST: u32 = 3;
+/// The average time between the extra heartbeats after a burst, for each node beyond the third.
+///
+/// While nodes join or lack a lease, each heartbeat causes others on all nodes. Without a limit, they would keep the
+/// daemons busy at real-time priority, which starves the services and the disk writes that end the exchange.
+const SUSTAINED_GAP_PER_NODE: Duration = Duration::from_millis(6);
+
 impl Lease {
+    /// Returns the earliest time for a heartbeat outside the keepalive schedule.
+    fn earliest_extra_heartbeat_at(&self, cluster: &Cluster, agreement: &Agreement) -> Timestamp {
+        self.next_budgeted_heartbeat_at.max(self.last_heartbeat_at + agreement.extra_heartbeat_gap(cluster))
+    }
+
+    /// Charges an extra heartbeat to the budget, which is a token bucket.
+    fn spend_heartbeat_budget(&mut self, cluster: &Cluster, now: Timestamp) {
+        let gap = SUSTAINED_GAP_PER_NODE * cluster.config().cluster.nodes.len().saturating_sub(3) as u32;
+        let full_budget = now.saturating_sub(gap * EXTRA_HEARTBEAT_BURST);
+        self.next_budgeted_heartbeat_at = self.next_budgeted_heartbeat_at.max(full_budget) + gap;
+    }
+
     /// Sends a heartbeat on every path when one is due, or earlier if the peers must learn of a change immediately.
     pub(crate) fn send_heartbeats(
         &mut self,
@@ -37,8 +57,9 @@ impl Lease {
             // The schedule is fixed. After a stall it restarts, and missed heartbeats are not sent late.
             let next = cx.cluster.next_keepalive_at() + timing.keepalive;
             cx.cluster.schedule_keepalive(if next > now { next } else { now + timing.keepalive });
-        } else if !cx.fx.heartbeat_now || now.since(self.last_heartbeat_at) < agreement.extra_heartbeat_gap(cx.cluster)
-        {
+        } else if cx.fx.heartbeat_now && now >= self.earliest_extra_heartbeat_at(cx.cluster, agreement) {
+            self.spend_heartbeat_budget(cx.cluster, now);
+        } else {
             return;
         }
 
@@ -151,8 +172,8 @@ impl Lease {
         cx.fx.events.record_cause(now, severity, name, interface, text);
     }
 
-    /// Returns the time at which a pending extra heartbeat may be sent, or `None` if none is pending. The rate limit
-    /// delays extra heartbeats on serial lines, and those that report changed ping results.
+    /// Returns the time at which a pending extra heartbeat may be sent, or `None` if none is pending. After the
+    /// shortest gap, the next input sends it without a timer, unless it reports changed ping results.
     pub(crate) fn next_extra_heartbeat_at(
         &self,
         cluster: &Cluster,
@@ -163,7 +184,7 @@ impl Lease {
         if !fx.heartbeat_now && !pings_changed {
             return None;
         }
-        let min_interval = agreement.extra_heartbeat_gap(cluster);
-        (pings_changed || min_interval > EXTRA_HEARTBEAT_GAP).then(|| self.last_heartbeat_at + min_interval)
+        let at = self.earliest_extra_heartbeat_at(cluster, agreement);
+        (pings_changed || at > self.last_heartbeat_at + EXTRA_HEARTBEAT_GAP).then_some(at)
     }
 }

@@ -89,6 +89,8 @@ pub(crate) struct Lease {
     gate_tick_requested: bool,
     next_lifetime_renewal_at: Timestamp,
     last_heartbeat_at: Timestamp,
+    /// The time at which the budget for extra heartbeats allows the next one.
+    next_budgeted_heartbeat_at: Timestamp,
     /// The time of the last two-way contact with a peer in this node's epoch.
     last_contact_at: Option<Timestamp>,
     /// The latest time until which the address gate has been opened.
@@ -216,6 +218,7 @@ impl Lease {
             gate_tick_requested: false,
             next_lifetime_renewal_at: Timestamp::ZERO,
             last_heartbeat_at: Timestamp::ZERO,
+            next_budgeted_heartbeat_at: Timestamp::ZERO,
             last_contact_at: None,
             gate_open_until: Timestamp::ZERO,
             served_without_peers_until: Timestamp::ZERO,

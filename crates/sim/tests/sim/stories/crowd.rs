@@ -5,9 +5,12 @@
 //! with 1,000 groups.
 
 use crate::stories::cluster::{A, IP, TestCluster};
+use hearth_controller::Output;
 use hearth_sim::check::health_problem;
 use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::{Act, Simulator};
+use hearth_wire::Message;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Returns the number of nodes that `HEARTH_MACHINES` requests, or `default`.
@@ -144,4 +147,26 @@ fn the_end_of_a_split_between_many_nodes_interrupts_nothing() {
     run_until_healthy(&mut cluster, ms(15_000), "met");
     assert_eq!(cluster.owner(), owner);
     cluster.assert_max_gap(0);
+}
+
+/// Harm: nodes that join or lack a lease respond to each other at the speed of the network, and the load starves the
+/// services on all nodes.
+#[test]
+fn nodes_without_a_lease_do_not_flood_each_other() {
+    let mut cluster = TestCluster::new(9, vec![group(&["a"], vec![address(IP)])]).start_serving();
+    cluster.outputs = Some(Vec::new());
+    cluster.split(&[5, 6, 7, 8]);
+    cluster.run(ms(5000));
+    cluster.heal();
+    run_until_healthy(&mut cluster, ms(2000), "met");
+
+    let sequences = cluster.outputs_of(8).filter_map(|(at, output)| match output {
+        Output::Send { message: Message::Heartbeat(heartbeat), .. } => Some((heartbeat.sequence, at)),
+        _ => None,
+    });
+    let times = Vec::from_iter(BTreeMap::from_iter(sequences).into_values());
+    let busiest = (0..times.len()).map(|first| times[first..].partition_point(|at| at.since(times[first]) < ms(500)));
+    let count = busiest.max().expect("the node sends heartbeats");
+    // The limit allows for 10 keepalives, a burst, and 14 further extra heartbeats.
+    assert!(count <= 28, "{count} heartbeats within 500 ms");
 }
