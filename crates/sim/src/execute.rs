@@ -113,9 +113,10 @@ impl Simulator {
             // `execute_duty`, `command_database_driver` and `offer` have handled these.
             Output::RunChecks { .. } | Output::Notify(_) | Output::MembersStopped(_) => {}
             Output::Replicate { .. } | Output::Persist { .. } => {}
-            // These outputs need no simulation: the simulated kernel needs no setup, and the simulated drivers fetch
-            // files from each other directly.
+            // These outputs need no simulation: the simulated kernel needs no setup, the simulated drivers fetch
+            // files from each other directly, and there are no directors.
             Output::AdoptAddresses { .. } | Output::Announce { .. } | Output::FromPeer { .. } => {}
+            Output::SetWeights(_) => {}
         }
     }
 

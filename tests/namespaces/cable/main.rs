@@ -89,4 +89,5 @@ mod unfencing;
 mod upgrade;
 mod virtual_mac;
 mod web;
+mod weights;
 mod witness;

@@ -4,6 +4,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+/// The set of cluster properties that holds the weights of `hearth lvs`. Each property is named after a real server.
+pub const WEIGHT_SET: &str = "hearth-weights";
+/// The value in [`WEIGHT_SET`] that restores the configured weight. Deleting the property would not reach the directors
+/// of a node that is down, because they store their weights.
+pub const CONFIGURED_WEIGHT: &str = "configured";
+
 /// A query or command for a director.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "request")]

@@ -209,6 +209,8 @@ pub enum FileOperation {
     Shared(String, crate::SharedOperation),
     /// Makes this running resource read its files again. Answered by [`FileResult::Reloaded`]. Members of `haclient` may send it too.
     ReloadService(String),
+    /// Counts the connections that the node forwards to this real server. Answered by [`FileResult::Connections`].
+    CountConnections(String),
 }
 
 /// One step of a key rotation. Each must be complete on all nodes before the next begins (R-WIRE-3).
@@ -271,6 +273,8 @@ pub enum FileResult {
     Shared(crate::SharedResult),
     /// True if the service was reloaded, and false if it has no such action.
     Reloaded(bool),
+    /// The number of active connections, or `None` if the real server still receives new ones.
+    Connections(Option<u64>),
     /// The keys of the node.
     Keys {
         /// The key numbers in authkeys.

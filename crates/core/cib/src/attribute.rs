@@ -86,7 +86,12 @@ impl Attributes {
 
     /// Returns the names of the attributes that have this owner.
     pub fn names_of(&self, owner: AttributeOwner) -> impl Iterator<Item = &str> {
-        self.values.range(move |(other, _)| other.cmp(&owner)).map(|((_, name), _)| name.as_str())
+        self.of(owner).map(|(name, _)| name.as_str())
+    }
+
+    /// Returns the names and values of the attributes that have this owner.
+    pub fn of(&self, owner: AttributeOwner) -> impl Iterator<Item = (&String, &String)> {
+        self.values.range(move |(other, _)| other.cmp(&owner)).map(|((_, name), value)| (name, value))
     }
 
     /// Iterates over the owner, name and value of every attribute.

@@ -251,4 +251,6 @@ pub enum Output {
         /// The known addresses of the peers. A machine that has one of them is no third machine.
         peer_addresses: Vec<std::net::IpAddr>,
     },
+    /// Pass these properties of [`hearth_api::WEIGHT_SET`] to the directors.
+    SetWeights(BTreeMap<String, String>),
 }

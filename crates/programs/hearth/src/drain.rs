@@ -1,19 +1,51 @@
-//! Changes the weight of a real server, and waits for its connections to end.
+//! Changes the weight of a real server in the whole cluster, and waits for its connections to end.
 
+use crate::connection::{RESPONSE_TIMEOUT, query, reply_error, run_on_node};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
-use hearth_api::{BalanceReply, BalanceRequest};
+use hearth_api::{
+    AttributeScope, AttributeView, BalanceReply, BalanceRequest, CONFIGURED_WEIGHT, FileOperation, FileResult, Reply,
+    Request, Status, WEIGHT_SET,
+};
+use hearth_director::RealServerSelector;
 use hearth_display::sanitize_lines;
-use hearth_runtime::director::{listing, query_all};
-use std::net::{IpAddr, SocketAddr};
+use hearth_display::status::directors::run_dir;
+use hearth_runtime::director::{DIRECTOR_AGENTS, parse_target, query_all};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// The interval between checks of the connection count while a server is draining.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long the cluster may take to commit a weight. That is enough for the election of a DC.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a node may take to count connections. It exceeds the time after which the daemon gives up on a peer.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Sets the weight of a real server in every director on this node. `None` restores the configured weight.
-pub(crate) fn set_weight(run_dir: &Path, server: &str, weight: Option<u16>) -> Result<Exit, CliError> {
+/// Sets the weight of a real server in every director of the cluster. `None` restores the configured weight.
+pub(crate) fn set_weight(socket: &Path, server: &str, weight: Option<u16>) -> Result<Exit, CliError> {
+    let selector = parse_target(server).ok_or_else(|| {
+        CliError::new(Exit::Negative, format!("`{server}` is not a valid real server address"))
+            .help("`hearth lvs` lists the servers; use a name from that list")
+    })?;
+    let text = set_local_weight(run_dir(socket), server, weight)?;
+    write_stdout(&(sanitize_lines(&text) + "\n"))?;
+
+    let status = commit_weight(socket, selector, weight).map_err(|error| {
+        let text = format!("only this node has the new weight, so a failover may undo it: {}", error.text);
+        CliError::new(error.exit, text).help("check `hearth status`, then repeat the command")
+    })?;
+    let all_ports = RealServerSelector { port: None, ..selector };
+    if weight.is_none() && weights(&status).any(|(other, it)| other == all_ports && it.value != CONFIGURED_WEIGHT) {
+        return Err(CliError::new(Exit::Negative, format!("the weight for all ports of {all_ports} still applies"))
+            .help(format!("run `hearth lvs enable {all_ports}`")));
+    }
+    Ok(Exit::Success)
+}
+
+/// Sets the weight in the directors of this node, which also validate `server`. Returns their confirmations.
+fn set_local_weight(run_dir: &Path, server: &str, weight: Option<u16>) -> Result<String, CliError> {
     let request = BalanceRequest::Weight { server: server.to_owned(), weight };
     let (mut confirmed, mut refused, mut unconfirmed) = (Vec::new(), Vec::new(), Vec::new());
     for (name, response) in query_all(run_dir, &request) {
@@ -38,39 +70,101 @@ pub(crate) fn set_weight(run_dir: &Path, server: &str, weight: Option<u16>) -> R
         );
     }
 
-    let text = format!(
-        "{}\nThis applies to this node only. Run the same command on the other director.",
-        confirmed.join("\n")
-    );
-    write_stdout(&(sanitize_lines(&text) + "\n"))?;
-    Ok(Exit::Success)
+    Ok(confirmed.join("\n"))
+}
+
+/// Stores a weight in the cluster state, and returns the first status in which it is committed.
+fn commit_weight(socket: &Path, selector: RealServerSelector, weight: Option<u16>) -> Result<Status, CliError> {
+    let mut selectors = BTreeSet::from([selector]);
+    if selector.port.is_none() {
+        // An earlier weight for a single port would take precedence.
+        let status = query_status(socket)?;
+        selectors.extend(weights(&status).map(|(other, _)| other).filter(|other| other.ip == selector.ip));
+    }
+
+    let value = weight.map_or_else(|| CONFIGURED_WEIGHT.to_owned(), |weight| weight.to_string());
+    for selector in &selectors {
+        let of = AttributeScope::Set { set: WEIGHT_SET.to_owned() };
+        let request = Request::Attribute { of, name: selector.to_string(), value: Some(value.clone()), delay_ms: 0 };
+        match query(socket, &request, RESPONSE_TIMEOUT)? {
+            Reply::Done { .. } => {}
+            other => return Err(reply_error(&other)),
+        }
+    }
+
+    let deadline = Instant::now() + COMMIT_TIMEOUT;
+    while Instant::now() < deadline {
+        let status = query_status(socket)?;
+        if !weights(&status).any(|(other, attribute)| attribute.is_pending && selectors.contains(&other)) {
+            return Ok(status);
+        }
+        std::thread::sleep(COMMIT_POLL_INTERVAL);
+    }
+    Err(CliError::new(Exit::NoQuorum, "the cluster has not committed it yet"))
+}
+
+/// Returns the weights in the cluster state, including the changes that this node is still submitting.
+fn weights(status: &Status) -> impl Iterator<Item = (RealServerSelector, &AttributeView)> {
+    let is_weight = |it: &&AttributeView| matches!(&it.of, AttributeScope::Set { set } if set == WEIGHT_SET);
+    status.attributes.iter().filter(is_weight).filter_map(|it| Some((parse_target(&it.name)?, it)))
+}
+
+/// Queries the status without that of the directors, which may be slow to respond.
+fn query_status(socket: &Path) -> Result<Status, CliError> {
+    match query(socket, &Request::Status, RESPONSE_TIMEOUT)? {
+        Reply::Status { status } => Ok(*status),
+        other => Err(reply_error(&other)),
+    }
 }
 
 /// Stops sending new connections to a real server, and waits until its existing connections have ended.
-pub(crate) fn drain_real_server(run_dir: &Path, server: &str, timeout: Option<Duration>) -> Result<Exit, CliError> {
-    set_weight(run_dir, server, Some(0))?;
-    wait_until_idle(server, timeout)
+pub(crate) fn drain_real_server(socket: &Path, server: &str, timeout: Option<Duration>) -> Result<Exit, CliError> {
+    set_weight(socket, server, Some(0))?;
+    wait_until_idle(socket, server, timeout)
 }
 
-/// Waits until a real server has no connections left.
-pub(crate) fn wait_until_idle(server: &str, timeout: Option<Duration>) -> Result<Exit, CliError> {
-    let socket_address = server.parse::<SocketAddr>().ok();
-    let ip = server.trim_matches(['[', ']']).parse::<IpAddr>().ok();
-    let is_server = |address: &SocketAddr| Some(*address) == socket_address || Some(address.ip()) == ip;
-
+/// Waits until no node forwards connections to a real server any more.
+pub(crate) fn wait_until_idle(socket: &Path, server: &str, timeout: Option<Duration>) -> Result<Exit, CliError> {
     let started = Instant::now();
     loop {
-        let table = listing::read_table().map_err(|error| CliError::new(Exit::Error, error.to_string()))?;
-        let remaining = listing::active_connections(&table, is_server);
-        if remaining == 0 {
-            write_stdout(&format!("{server} has no connections left.\n"))?;
-            return Ok(Exit::Success);
-        }
-        if timeout.is_some_and(|timeout| started.elapsed() >= timeout) {
-            return Err(CliError::new(Exit::Negative, format!("{server} still has {remaining} connections")).help(
+        let problem = match count_connections(socket, server)? {
+            Some(0) => {
+                write_stdout(&format!("{server} has no connections left.\n"))?;
+                return Ok(Exit::Success);
+            }
+            Some(count) => CliError::new(Exit::Negative, format!("{server} still has {count} connections")).help(
                 "it receives no new connections; run the command again to keep waiting, or close them on the server",
-            ));
+            ),
+            None => CliError::new(Exit::Negative, format!("{server} still receives new connections"))
+                .help("see `hearth lvs` on the node that has the virtual IP"),
+        };
+        if timeout.is_some_and(|timeout| started.elapsed() >= timeout) {
+            return Err(problem);
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Returns the number of connections that the active directors forward to `server`, or `None` if one still sends new ones.
+fn count_connections(socket: &Path, server: &str) -> Result<Option<u64>, CliError> {
+    let status = query_status(socket)?;
+    let is_director = |agent: &str| agent.rsplit(':').next().is_some_and(|name| DIRECTOR_AGENTS.contains(&name));
+    let balancers = status.resources.iter().filter(|resource| is_director(&resource.agent));
+    let mut nodes: BTreeSet<&String> = balancers.filter_map(|resource| resource.node.as_ref()).collect();
+    nodes.insert(&status.local);
+
+    let mut counts = Vec::new();
+    for node in nodes {
+        let reason = match run_on_node(socket, node, FileOperation::CountConnections(server.into()), COUNT_TIMEOUT)? {
+            Ok(FileResult::Connections(count)) => {
+                counts.push(count);
+                continue;
+            }
+            Ok(_) => "its response is invalid".to_owned(),
+            Err(reason) => reason,
+        };
+        return Err(CliError::new(Exit::Error, format!("cannot count the connections on {node}: {reason}"))
+            .help(format!("run the command on {node}")));
+    }
+    Ok(counts.into_iter().sum())
 }

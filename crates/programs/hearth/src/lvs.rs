@@ -88,15 +88,14 @@ pub(crate) enum RealServerCommand {
 
 /// Shows the virtual servers, or changes the weight of real servers.
 pub(crate) fn run(socket: &Path, options: &LvsOptions) -> Result<Exit, CliError> {
-    let directory = run_dir(socket);
     match &options.command {
-        None => show_virtual_servers(directory, options),
-        Some(LvsCommand::Roll(options)) => roll::run_rolling_command(directory, options),
+        None => show_virtual_servers(run_dir(socket), options),
+        Some(LvsCommand::Roll(options)) => roll::run_rolling_command(socket, options),
         Some(LvsCommand::Drain { server, within }) => {
-            drain_real_server(directory, server, within.map(Duration::from_secs))
+            drain_real_server(socket, server, within.map(Duration::from_secs))
         }
-        Some(LvsCommand::Enable { server }) => set_weight(directory, server, None),
-        Some(LvsCommand::Weight { server, weight }) => set_weight(directory, server, Some(*weight)),
+        Some(LvsCommand::Enable { server }) => set_weight(socket, server, None),
+        Some(LvsCommand::Weight { server, weight }) => set_weight(socket, server, Some(*weight)),
     }
 }
 

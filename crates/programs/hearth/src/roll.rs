@@ -6,6 +6,7 @@ use crate::output::{quote_argument, write_stdout};
 use clap::Args;
 use hearth_api::{BalanceView, RealServerState};
 use hearth_display::sanitize_lines;
+use hearth_display::status::directors::run_dir;
 use hearth_runtime::director::director_views;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -36,8 +37,8 @@ pub(crate) struct RollOptions {
 }
 
 /// Runs the command on each selected real server in turn, and stops at the first one that does not return to service.
-pub(crate) fn run_rolling_command(run_dir: &Path, options: &RollOptions) -> Result<Exit, CliError> {
-    let directors = active_directors(run_dir);
+pub(crate) fn run_rolling_command(socket: &Path, options: &RollOptions) -> Result<Exit, CliError> {
+    let directors = active_directors(socket);
     let servers: BTreeSet<String> =
         real_servers(&directors).map(|real_server| host_of_address(&real_server.address)).collect();
     if let Some(name) = options.only.iter().find(|name| !servers.contains(*name)) {
@@ -53,14 +54,14 @@ pub(crate) fn run_rolling_command(run_dir: &Path, options: &RollOptions) -> Resu
     }
 
     for server in &selected {
-        roll_server(run_dir, server, options)?;
+        roll_server(socket, server, options)?;
     }
     write_stdout(&format!("Done on {}.\n", hearth_display::status::format_count(selected.len(), "real server")))?;
     Ok(Exit::Success)
 }
 
-fn active_directors(run_dir: &Path) -> Vec<BalanceView> {
-    director_views(run_dir).into_iter().filter(|view| view.is_owner).collect()
+fn active_directors(socket: &Path) -> Vec<BalanceView> {
+    director_views(run_dir(socket)).into_iter().filter(|view| view.is_owner).collect()
 }
 
 fn real_servers(views: &[BalanceView]) -> impl Iterator<Item = &hearth_api::RealServerView> {
@@ -73,20 +74,20 @@ fn host_of_address(address: &str) -> String {
 
 /// Drains one real server, runs the command on it, and enables it again once it is healthy. A server that an operator
 /// has already drained keeps its weights, and so stays out of service.
-fn roll_server(run_dir: &Path, server: &str, options: &RollOptions) -> Result<(), CliError> {
+fn roll_server(socket: &Path, server: &str, options: &RollOptions) -> Result<(), CliError> {
     let timeout = Duration::from_secs(options.within);
-    let directors = active_directors(run_dir);
+    let directors = active_directors(socket);
     if let Some(service) = service_dependent_on(&directors, server) {
         return Err(CliError::new(Exit::Negative, format!("{server} is the last working real server of {service}"))
             .help("the command was not run on it; restore the other real servers first"));
     }
 
     let was_drained = is_drained(&directors, server);
-    let restore_weight = || if was_drained { Ok(()) } else { set_weight(run_dir, server, None).map(drop) };
+    let restore_weight = || if was_drained { Ok(()) } else { set_weight(socket, server, None).map(drop) };
     if was_drained {
         write_stdout(&format!("{server} is already drained, and will stay drained until `hearth lvs enable`.\n"))?;
-        wait_until_idle(server, Some(timeout))?;
-    } else if let Err(error) = drain_real_server(run_dir, server, Some(timeout)) {
+        wait_until_idle(socket, server, Some(timeout))?;
+    } else if let Err(error) = drain_real_server(socket, server, Some(timeout)) {
         restore_weight()?;
         return Err(
             error.help("the command was not run on it, and it receives connections again; try a longer --within")
@@ -119,7 +120,7 @@ fn roll_server(run_dir: &Path, server: &str, options: &RollOptions) -> Result<()
         }
 
         std::thread::sleep(POLL_INTERVAL);
-        let directors = active_directors(run_dir);
+        let directors = active_directors(socket);
         let mut entries =
             real_servers(&directors).filter(|real_server| host_of_address(&real_server.address) == server).peekable();
         let is_healthy = entries.peek().is_some() && entries.all(|real_server| real_server.is_healthy);
@@ -209,7 +210,7 @@ mod tests {
         // A command that cannot be started restores the weight at once.
         let options = RollOptions { only: Vec::new(), via: "/nonexistent".into(), within: 1, command: Vec::new() };
 
-        assert!(roll_server(run_dir.path(), "192.0.2.1", &options).is_err());
+        assert!(roll_server(&run_dir.path().join("control"), "192.0.2.1", &options).is_err());
         assert_eq!(weights.try_iter().collect::<Vec<_>>(), []);
     }
 }

@@ -42,7 +42,8 @@ pub struct RealServerSelector {
 }
 
 impl RealServerSelector {
-    fn matches(&self, address: SocketAddr) -> bool {
+    /// Returns true if `address` is one of the selected ones.
+    pub fn matches(&self, address: SocketAddr) -> bool {
         self.ip == address.ip() && self.port.is_none_or(|port| port == address.port())
     }
 }

@@ -66,9 +66,12 @@ began=$(now); kill "$(ps w | awk '/httpd -h \/srv\/w1 / && !/awk/ { print $1; ex
 verdict "w1 is out" within 20 closed 1; echo "after $(since "$began")"
 on w1 httpd -h /srv/w1 -p 80
 verdict "w1 is back" within 20 open 1
-verdict "w2 is drained" quietly ask a lvs drain 10.9.0.12 --within 30
+verdict "w2 is drained from the standby" quietly ask b lvs drain 10.9.0.12 --within 30
 verdict "only w1 answers" [ "$(answers 10.9.0.50:7 4)" = "4 w1" ]
 ask a lvs enable 10.9.0.12 >/dev/null
+is_drained() { ask "$1" lvs --json | grep -q '"drained"'; }
+is_enabled() { ! is_drained "$1"; }
+verdict "w2 is enabled on the standby too" within 10 is_enabled b
 
 echo "--- live connections"
 # By DR, NAT, tunnel and FULLNAT.

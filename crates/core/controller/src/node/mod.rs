@@ -439,6 +439,7 @@ impl Node {
 
         self.node_changes.advance_command(context!(self, now), &mut self.agreement);
         self.install_agreed_files();
+        self.resources.follow_weights(context!(self, now));
         self.resources.notify_hooks(context!(self, now), self.lease.confirmed());
         self.advance_shutdown(now);
     }

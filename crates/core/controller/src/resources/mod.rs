@@ -13,6 +13,7 @@ mod notify_variables;
 mod progress;
 pub(crate) mod readiness;
 pub(crate) mod replication;
+mod weights;
 
 use crate::Severity;
 use crate::agreement::RETRY_INTERVAL;
@@ -89,6 +90,8 @@ pub(crate) struct Resources {
     /// The latest response of each check whose start is waiting for its service.
     check_responses: BTreeMap<ResourceId, String>,
     replication: replication::Replication,
+    /// The weights of real servers that the driver has received.
+    weights: BTreeMap<String, String>,
 }
 
 impl Resources {
@@ -193,6 +196,7 @@ impl Resources {
             readiness: None,
             check_responses: BTreeMap::new(),
             replication: Default::default(),
+            weights: BTreeMap::new(),
         }
     }
 }

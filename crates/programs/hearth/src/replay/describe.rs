@@ -193,6 +193,7 @@ fn describe_output(output: &Output) -> Option<String> {
         Output::InstallVersion { version, .. } => format!("install version {}", version.number),
         Output::Replicate { resource, duty } => format!("give {} the duty {duty:?}", resource.id),
         Output::RunChecks { checks } => format!("run {} node checks", checks.len()),
+        Output::SetWeights(weights) => format!("set the weights of {} real servers", weights.len()),
         Output::MembersStopped(_) => "notify a removed hook of STOP".to_owned(),
         Output::Notify(change) => format!("notify {} {}", change.name, change.state.as_str()),
         Output::FromPeer { node, payload } => format!("{} encrypted bytes from {node}", payload.len()),

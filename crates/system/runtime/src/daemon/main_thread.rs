@@ -59,6 +59,7 @@ pub(crate) struct MainThread {
     alerts: AlertDispatcher,
     hooks: Hooks,
     checks: NodeChecks,
+    weights: tokio::sync::watch::Sender<std::collections::BTreeMap<String, String>>,
     readiness: ReadinessTester,
     config: Config,
     log: Log,
@@ -146,6 +147,7 @@ impl MainThread {
             alerts,
             readiness,
             hooks: Hooks::start(&dirs, &config, &script_settings(&config, &dirs), to_loop.clone()),
+            weights: crate::director::spawn_weight_forwarder(dirs.run.clone()),
             checks: NodeChecks::new(
                 script_settings(&config, &dirs),
                 config.addressing.interface_names.clone(),
@@ -287,6 +289,7 @@ impl MainThread {
             Output::InstallVersion { version, base } => self.deploy.install_version(version, base),
             Output::Replicate { resource, duty } => self.replication.set_duty(&resource, *duty),
             Output::RunChecks { checks } => self.checks.set_checks(checks),
+            Output::SetWeights(weights) => drop(self.weights.send_replace(weights)),
             Output::Notify(change) => self.hooks.notify(*change),
             Output::MembersStopped(members) => self.hooks.on_members_stopped(members),
             Output::FromPeer { node, payload } => self.deploy.receive_frame(node, &payload),

@@ -14,6 +14,8 @@ use std::path::{Path, PathBuf};
 const LDIRECTORD_AGENT: &str = "ldirectord";
 /// The agent name of a resource that refers to a `.balance` file by its name without the extension.
 const BALANCE_AGENT: &str = "balance";
+/// The agents of the resources that have a director.
+pub const DIRECTOR_AGENTS: [&str; 2] = [LDIRECTORD_AGENT, BALANCE_AGENT];
 const BALANCE_EXTENSION: &str = ".balance";
 /// The file of an `ldirectord` resource that has no argument.
 const DEFAULT_LDIRECTORD_FILE: &str = "ldirectord.cf";

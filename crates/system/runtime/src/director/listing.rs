@@ -106,7 +106,7 @@ pub fn format_rules(table: &[ServiceEntry]) -> String {
 }
 
 /// Returns the number of active connections to the selected real servers, summed over all virtual servers.
-pub fn active_connections(table: &[ServiceEntry], is_selected: impl Fn(&std::net::SocketAddr) -> bool) -> u64 {
+pub(super) fn active_connections(table: &[ServiceEntry], is_selected: impl Fn(&std::net::SocketAddr) -> bool) -> u64 {
     let servers = table.iter().flat_map(|entry| &entry.servers).filter(|(address, _)| is_selected(address));
     servers.map(|(_, server)| u64::from(server.active_connections)).sum()
 }

@@ -58,7 +58,7 @@ fn resolve_targets(name: &str, system: &LocalEnvironment) -> Vec<RealServerSelec
 }
 
 /// Parses `ADDRESS`, `ADDRESS:PORT` or `[ADDRESS]:PORT`.
-pub(super) fn parse_target(name: &str) -> Option<RealServerSelector> {
+pub fn parse_target(name: &str) -> Option<RealServerSelector> {
     let with_port =
         name.parse::<SocketAddr>().map(|address| RealServerSelector { ip: address.ip(), port: Some(address.port()) });
     let ip = || name.trim_matches(['[', ']']).parse().ok().map(|ip| RealServerSelector { ip, port: None });

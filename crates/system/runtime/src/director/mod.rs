@@ -15,15 +15,18 @@ mod maintenance;
 mod process;
 mod run_files;
 mod socket;
+mod weights;
 
 use client::DirectorBackend;
 pub use client::{director_views, query_all};
 pub use files::{
-    DirectorConfig, DirectorFile, configured_directors, director_file_name, group_warnings, is_built_in,
-    read_director_config,
+    DIRECTOR_AGENTS, DirectorConfig, DirectorFile, configured_directors, director_file_name, group_warnings,
+    is_built_in, read_director_config,
 };
 pub use hearth_director::balance::{CheckKind, RealServer, VirtualServer};
 pub use hearth_lvs::real_server;
+pub use maintenance::parse_target;
+pub(crate) use weights::{count_connections, spawn_weight_forwarder};
 
 use crate::config::fallback::load_start_config;
 use crate::config::setup::Directories;

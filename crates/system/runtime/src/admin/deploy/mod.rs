@@ -285,6 +285,11 @@ impl DeployService {
                 }
                 Ok(FileResult::Reloaded(has_reloaded))
             }
+            FileOperation::CountConnections(server) => {
+                let run = self.0.directories.run.clone();
+                let count = move || crate::director::count_connections(&run, &server);
+                Ok(FileResult::Connections(tokio::task::spawn_blocking(count).await??))
+            }
         }
     }
 

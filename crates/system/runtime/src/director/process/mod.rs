@@ -136,6 +136,7 @@ pub(super) async fn run_main_loop(
     let (request_tx, mut request_rx) = mpsc::channel(16);
     // Listen only now, so that every request sees the state that was inherited from the previous process.
     tokio::spawn(socket::accept_connections(socket::listen(&process.run_files.socket())?, request_tx));
+    process.adopt_cluster_weights();
 
     let (mut terminate, mut hangup) = (signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
     let mut tick = tokio::time::interval(POLL_INTERVAL);
@@ -295,6 +296,7 @@ impl DirectorProcess {
 
     async fn reload(&mut self) -> anyhow::Result<String> {
         let config = self.read_files().await;
+        self.adopt_cluster_weights();
         let result = self.apply_config(config, false);
         if let Ok(text) = &result {
             tracing::info!("reloaded: {text}");

@@ -2,12 +2,12 @@
 
 use super::DirectorProcess;
 use crate::director::maintenance::parse_target;
+use crate::director::weights::read_cluster_weights;
 use crate::os::clock;
 use anyhow::{Context, bail};
 use hearth_api::{BalanceReply, BalanceRequest, BalanceView, RealServerState, RealServerView, VirtualServerView};
 use hearth_director::balance::VirtualServer;
-use hearth_director::{HealthState, Input, WeightOverrides};
-use std::net::SocketAddr;
+use hearth_director::{HealthState, Input, RealServerSelector, WeightOverrides};
 use std::path::PathBuf;
 
 impl DirectorProcess {
@@ -46,19 +46,12 @@ impl DirectorProcess {
     fn set_weight(&mut self, server: &str, weight: Option<u16>) -> anyhow::Result<String> {
         let selected =
             parse_target(server).with_context(|| format!("`{server}` is not a valid real server address"))?;
-        let is_selected = |address: SocketAddr| {
-            selected.ip == address.ip() && selected.port.is_none_or(|port| port == address.port())
-        };
         let mut real_servers = self.director.servers().iter().flat_map(|server| &server.servers);
-        if !real_servers.any(|real| is_selected(real.address)) {
+        if !real_servers.any(|real| selected.matches(real.address)) {
             bail!("{} has no real server {selected}", self.name);
         }
 
-        let mut weights = self.operator_weights.clone();
-        match weight {
-            Some(weight) => weights.insert(selected, weight),
-            None => weights.remove(&selected),
-        };
+        let weights = self.weights_with([(selected, weight)]);
         self.save_weights(&weights)?;
         self.operator_weights = weights;
         self.apply_weights();
@@ -68,6 +61,30 @@ impl DirectorProcess {
             Some(0) => format!("{selected} gets no new connections"),
             Some(weight) => format!("{selected} has weight {weight}"),
         })
+    }
+
+    /// Returns the operators' weights after `changes`, in which `None` restores the configured weight.
+    fn weights_with(&self, changes: impl IntoIterator<Item = (RealServerSelector, Option<u16>)>) -> WeightOverrides {
+        let mut weights = self.operator_weights.clone();
+        for (server, weight) in changes {
+            match weight {
+                Some(weight) => weights.insert(server, weight),
+                None => weights.remove(&server),
+            };
+        }
+        weights
+    }
+
+    /// Applies the weights that the cluster has set while this director was down, or lacked their real servers.
+    pub(super) fn adopt_cluster_weights(&mut self) {
+        let weights = self.weights_with(read_cluster_weights(&self.directories.run));
+        if weights != self.operator_weights {
+            if let Err(error) = self.save_weights(&weights) {
+                tracing::warn!("{error:#}");
+            }
+            self.operator_weights = weights;
+            self.apply_weights();
+        }
     }
 
     fn weights_file(&self) -> PathBuf {

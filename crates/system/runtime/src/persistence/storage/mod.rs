@@ -35,8 +35,8 @@ const LOG_FILE: &str = "log";
 const SPARE_FILE: &str = "spare";
 const LOCK_FILE: &str = "lock";
 const DATA_FILES: [&str; 3] = [STATE_FILE, SPARE_FILE, LOG_FILE];
-/// The length of each of the three files, unless the state is large or the file system is tiny. The state grows with the
-/// replicated log, which has 1,000 entries in a small cluster, of typically less than 1 KiB, or twice that when encrypted.
+/// The length of each of the three files, unless the state is large or the file system is tiny. It has room for the
+/// 1,000 log entries of a small cluster. An entry typically takes less than 1 KiB, and encryption doubles that.
 const RESERVE_BYTES: u64 = 2 << 20;
 /// The growth of a file that the failover of a small cluster may cause.
 const FAILOVER_BYTES: u64 = 16 << 10;

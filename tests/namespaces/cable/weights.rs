@@ -1,0 +1,63 @@
+//! The weights of `hearth lvs` reach the directors of all nodes.
+//!
+//! The load balancer is added during maintenance, so its directors stay in standby and need no IPVS in the kernel.
+
+use crate::testbed::{ADDRESS_LINE, ECHO_PORT, Testbed};
+use hearth_api::{BalanceView, RealServerState};
+use hearth_lab::{ConfigFiles, wait_until};
+use std::time::Duration;
+
+const SERVERS: &str = "serve 10.77.0.60:80 dr 192.0.2.11 192.0.2.12 check program /bin/true\n\
+                       serve 10.77.0.60:443 dr 192.0.2.11 192.0.2.12 check program /bin/true\n";
+
+fn start_pair() -> Testbed {
+    let files = ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
+    let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
+    testbed.run_command("a", &["maintenance", "on"]);
+    for node in ["a", "b"] {
+        let directory = testbed.cluster.lab.host_dir(node).join("ha.d");
+        std::fs::write(directory.join("web.balance"), SERVERS).unwrap();
+        std::fs::write(directory.join("haresources"), format!("{ADDRESS_LINE}a balance::web\n")).unwrap();
+    }
+    testbed.run_command("a", &["apply", "--yes", "-d", "/mnt/ha.d"]);
+    for node in ["a", "b"] {
+        expect_drained(&testbed, node, &[]);
+    }
+    testbed
+}
+
+fn expect_drained(testbed: &Testbed, node: &str, expected: &[&str]) {
+    let mut seen = String::new();
+    let result = wait_until(Duration::from_secs(20), Duration::from_millis(50), || {
+        seen = testbed.cluster.run_command(node, &["lvs", "--json"]).ok()?.1;
+        let views: Vec<BalanceView> = serde_json::from_str(&seen).ok()?;
+        let real_servers = views.first()?.virtual_servers.iter().flat_map(|server| &server.real_servers);
+        let drained = real_servers.filter(|real| real.state == RealServerState::Drained);
+        drained.map(|real| real.address.as_str()).eq(expected.iter().copied()).then_some(())
+    });
+    if result.is_none() {
+        testbed.fail(&format!("{node} has not drained exactly {expected:?}: {seen}"));
+    }
+}
+
+/// Harm: after a failover, clients reach a real server that is in maintenance, or none reach one that is back.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_drain_applies_to_every_director_even_if_it_was_down() {
+    let mut testbed = start_pair();
+    testbed.run_command("a", &["lvs", "weight", "192.0.2.11:443", "5"]);
+    testbed.run_command("b", &["lvs", "drain", "192.0.2.11", "--within", "10"]);
+    for node in ["a", "b"] {
+        expect_drained(&testbed, node, &["192.0.2.11:80", "192.0.2.11:443"]);
+    }
+
+    let output = testbed.cluster.run_hearth("a", &["lvs", "enable", "192.0.2.11:80"]).unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("hearth lvs enable 192.0.2.11`"), "{output:?}");
+
+    testbed.cluster.lab.power_off("b").unwrap();
+    testbed.run_command("a", &["lvs", "enable", "192.0.2.11"]);
+    testbed.run_command("a", &["lvs", "weight", "192.0.2.12:80", "0"]);
+    testbed.cluster.lab.power_on("b").unwrap();
+    testbed.cluster.start("b").unwrap();
+    expect_drained(&testbed, "b", &["192.0.2.12:80"]);
+}
