@@ -153,7 +153,9 @@ impl FileDifference {
         let aspect = match (self.kind, newer) {
             (DifferenceKind::OnlyLocal, _) => return format!("{path} exists only on {local}"),
             (DifferenceKind::OnlyOnPeer, _) => return format!("{path} exists only on {peer}"),
-            (DifferenceKind::Nowhere, _) => return format!("{path} exists on neither node"),
+            (DifferenceKind::Nowhere, _) => {
+                return format!("{path} exists on neither node (check its spelling in `files::`)");
+            }
             (DifferenceKind::Type, _) => "another type",
             (DifferenceKind::Contents, Some(node)) => return format!("{path} is newer on {node}"),
             (DifferenceKind::Contents, None) => "other contents",

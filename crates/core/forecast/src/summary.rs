@@ -12,16 +12,21 @@ use hearth_types::GroupSpec;
 /// Describes whether the groups would survive the loss of a node, and everything that the configuration does not protect from
 /// (R-PAIR-4).
 pub fn protection_summary(config: &Config, forecast: Option<(&ClusterState, &Forecast)>) -> String {
-    describe_protection(config, forecast, false)
+    describe_protection(config, forecast, false, true)
 }
 
 /// Describes whether the groups would survive the loss of a node. A warning that every status repeats is not read, so there is one
 /// only if data can be lost. `forecast` is `None` on a node that is not a working member of the cluster.
-pub fn status_summary(config: &Config, forecast: Option<(&ClusterState, &Forecast)>) -> String {
-    describe_protection(config, forecast, true)
+pub fn status_summary(config: &Config, forecast: Option<(&ClusterState, &Forecast)>, is_any_running: bool) -> String {
+    describe_protection(config, forecast, true, is_any_running)
 }
 
-fn describe_protection(config: &Config, forecast: Option<(&ClusterState, &Forecast)>, is_brief: bool) -> String {
+fn describe_protection(
+    config: &Config,
+    forecast: Option<(&ClusterState, &Forecast)>,
+    is_brief: bool,
+    is_any_running: bool,
+) -> String {
     let (settings, policy) = (&config.cluster, takeover_policy(&config.cluster, forecast.map(|(state, _)| state)));
     if settings.nodes.len() < 2 {
         return "Single node: no other node can take over if it fails.".into();
@@ -65,7 +70,7 @@ fn describe_protection(config: &Config, forecast: Option<(&ClusterState, &Foreca
     let is_fenced = policy.has_fencing && !settings.fencing.is_simulated();
     let may_run_twice = policy.allows_minority || settings.fencing.is_simulated();
     let may_lose_data = !is_fenced && (may_run_twice || (holds_data && policy.allows_unfenced_data));
-    let summary = describe_risks(config, forecast, if is_fenced { "Fenced: " } else { "" });
+    let summary = describe_risks(config, forecast, if is_fenced { "Fenced: " } else { "" }, is_any_running);
     match (is_brief && !may_lose_data, is_fenced || caveat.is_empty()) {
         (true, _) => summary,
         (false, true) => format!("{summary}{caveat}"),
@@ -86,7 +91,12 @@ pub fn describe_choice(settings: &ClusterConfig) -> &'static str {
 
 /// Describes the configured risks. Risks that a fault causes are only counted, because the first line of the status
 /// describes them. The sentence begins with `prefix`.
-fn describe_risks(config: &Config, forecast: Option<(&ClusterState, &Forecast)>, prefix: &str) -> String {
+fn describe_risks(
+    config: &Config,
+    forecast: Option<(&ClusterState, &Forecast)>,
+    prefix: &str,
+    is_any_running: bool,
+) -> String {
     let begin = |text: &str| if prefix.is_empty() { text.into() } else { format!("{prefix}{}", text.to_lowercase()) };
     let Some((state, forecast)) = forecast else { return begin("This node cannot predict a failover now.") };
     let label = |index: usize| config.group_label(&state.model.groups[index].id);
@@ -115,7 +125,7 @@ fn describe_risks(config: &Config, forecast: Option<(&ClusterState, &Forecast)>,
             let loss = loss.to_status_view(state, &state.model.groups[index]).describe_for_group(label(index));
             format!("{prefix}{loss}{choice}{others}")
         }
-        _ if state.assignments.is_empty() => begin("There is no failover to predict."),
+        _ if state.assignments.is_empty() || !is_any_running => begin("There is no failover to predict."),
         _ => begin("Every running group would survive the loss of any one node."),
     }
 }

@@ -55,6 +55,10 @@ pub fn parse_since(text: &str, now: &ZonedDateTime) -> anyhow::Result<u64> {
     let text = text.trim();
     let epoch_millis = |at: &ZonedDateTime| u64::try_from(at.timestamp().as_millisecond()).unwrap_or(0);
 
+    // A number such as 12 would parse as the hour of the day.
+    if text.parse::<u16>().is_ok() {
+        return Err(anyhow!("`{text}` needs a unit, as in `{text}m` or `{text}h`"));
+    }
     // A time such as 18:52:29 would also parse as a duration, so text with a colon is excluded.
     if let Some(span) = text.parse::<Span>().ok().filter(|_| !text.contains(':')) {
         return Ok(now.checked_sub(span.abs()).map_or(0, |at| epoch_millis(&at)));
@@ -125,5 +129,6 @@ mod tests {
         assert_eq!(parse_since("today", &now).unwrap(), epoch_millis("2026-11-21T00:00:00Z"));
         assert_eq!(parse_since("yesterday", &now).unwrap(), epoch_millis("2026-11-20T00:00:00Z"));
         assert!(parse_since("soon", &now).is_err());
+        assert!(parse_since("12", &now).is_err());
     }
 }

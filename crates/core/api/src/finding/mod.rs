@@ -290,6 +290,7 @@ impl Finding {
             Kind::Quarantined { .. } | Kind::CheckFailing { .. } | Kind::BrokenScript { .. } => Section::Risk,
             Kind::FailoverAtRisk { .. } | Kind::LinksDown { .. } | Kind::PastFailures { .. } => Section::Risk,
             Kind::UnchosenWait { .. } | Kind::FilesDiffer { .. } => Section::Risk,
+            Kind::SplitHealed { hours_ago: 0, .. } => Section::Detail,
             Kind::SplitHealed { .. } | Kind::DisabledAtBoot { .. } | Kind::SettingsDiffer { .. } => Section::Note,
             Kind::ResourcesDiffer { .. } | Kind::ResourcesNotRunning { .. } | Kind::Note(_) => Section::Note,
             Kind::UnusableFiles { effect: UnusableFiles::Fallback, .. } => Section::Note,

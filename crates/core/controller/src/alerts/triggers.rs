@@ -20,14 +20,12 @@ fn failure_alert(cluster: &Cluster, resource: &ResourceId, action: OpAction, cod
 /// Queues the alerts that follow from an applied entry.
 pub(crate) fn alert_applied_entry(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, entry: &Entry) {
     match entry {
-        Entry::Forced { node, permit, .. } => {
-            alert_node_lost(
-                alerts,
-                cluster,
-                now,
-                node,
-                format!("{node} is down; {} is continuing without it (permit: {permit}).", *cluster.local()),
-            );
+        Entry::Forced { node, permit, kept, .. } => {
+            let mut text = format!("{node} is down; {} is continuing without it (permit: {permit}).", *cluster.local());
+            if !kept.is_empty() {
+                text += " Its groups with data have not failed over, and wait for proof that it is off. See `hearth status`.";
+            }
+            alert_node_lost(alerts, cluster, now, node, text);
         }
         Entry::Lost { node, .. } => alert_node_lost(
             alerts,

@@ -51,8 +51,14 @@ fn ping_views(cluster: &Cluster, now: Timestamp) -> Vec<PingView> {
 
 impl ReportContext<'_> {
     /// Returns the protection line of the status, followed by the errors of this node's fence devices or tiebreaker (R-PAIR-4).
-    fn describe_protection(&self, now: Timestamp, forecast: Option<(&ClusterState, &Forecast)>) -> String {
-        let sentence = hearth_forecast::status_summary(self.cluster.config(), forecast);
+    fn describe_protection(
+        &self,
+        now: Timestamp,
+        forecast: Option<(&ClusterState, &Forecast)>,
+        groups: &[hearth_api::GroupView],
+    ) -> String {
+        let is_any_running = groups.iter().any(|group| group.state == RunState::Started);
+        let sentence = hearth_forecast::status_summary(self.cluster.config(), forecast, is_any_running);
         let error = self.fencing.device_warning(self.cluster, now).or_else(|| self.lease.disk_lock().warning());
         error.map_or(sentence.clone(), |error| format!("{sentence} {error}"))
     }
@@ -112,7 +118,7 @@ impl ReportContext<'_> {
 
         let status = Status {
             schema: STATUS_SCHEMA_VERSION,
-            protection: self.describe_protection(now, state.zip(forecast.as_ref())),
+            protection: self.describe_protection(now, state.zip(forecast.as_ref()), &groups),
             local: self.cluster.local().to_string(),
             cluster: self.cluster.config().cluster.name.clone(),
             version: self.cluster.version().to_owned(),

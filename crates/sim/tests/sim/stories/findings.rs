@@ -4,6 +4,7 @@ use crate::stories::cluster::{A, B, IP, TestCluster, address, group, ms, script}
 use crate::stories::outage_records::recording_pair;
 use hearth_api::{Request, ResourceAction, VirtualServerFault};
 use hearth_controller::{HostFacts, Input};
+use hearth_sim::agent::AgentFault;
 use hearth_sim::{Act, FeatureAct};
 
 fn drain(cluster: &mut TestCluster, node: usize) {
@@ -98,19 +99,14 @@ fn a_move_is_planned_work_and_a_recovery_is_not() {
 }
 
 #[test]
-fn both_nodes_note_a_healed_split_brain() {
+fn the_summary_of_both_nodes_reports_a_recent_split_brain() {
     let mut cluster = recording_pair(|_| {});
     for act in [Act::Split(vec![A]), Act::Heal] {
         cluster.act(&act);
         cluster.run(ms(5000));
     }
     for status in [A, B].map(|node| cluster.status(node)) {
-        assert!(
-            status.notes.iter().any(|note| note.starts_with("A split-brain healed")),
-            "{}: {:?}",
-            status.local,
-            status.notes
-        );
+        assert!(status.summary.contains("A split-brain healed"), "{}: {}", status.local, status.summary);
     }
 }
 
@@ -162,4 +158,15 @@ fn the_status_warns_of_a_split_brain_only_if_data_can_be_lost() {
         assert!(protection.starts_with("Every running group would survive"), "{protection}");
         assert_eq!(protection.contains("split-brain"), is_data, "{protection}");
     }
+}
+
+/// Harm: during a complete outage, the status ends by saying that every running group is protected.
+#[test]
+fn the_status_predicts_no_failover_while_no_group_is_running() {
+    let mut cluster = TestCluster::new(2, vec![group(&["a"], vec![address(IP), script("web")])]).start_serving();
+    cluster.set_agent_fault(A, "web", Some(AgentFault::HangStop));
+    cluster.request(A, Request::Resource { action: ResourceAction::Restart, name: "web".into(), wait: false });
+    cluster.run(ms(500));
+    let status = cluster.status(B);
+    assert!(status.protection.starts_with("There is no failover to predict"), "{status:?}");
 }
