@@ -181,8 +181,11 @@ pub(crate) fn resolve_silent_peer(
     is_confirmed_off: bool,
 ) -> Result<NodeName, Reply> {
     let (node, members) = (resolve_peer(cluster, name)?, cluster.members());
-    let never_seen = members.peer(&node).is_some_and(|peer| peer.liveness == Liveness::NeverSeen);
-    let silent_at = match is_confirmed_off && never_seen && !cluster.has_quorum() {
+    let liveness = members.peer(&node).map(|peer| peer.liveness);
+    let never_seen = liveness == Some(Liveness::NeverSeen);
+    // A short local stall postpones the deadline of every peer, even of one that is already dead.
+    let needs_only_silence = liveness == Some(Liveness::Dead) || (never_seen && !cluster.has_quorum());
+    let silent_at = match is_confirmed_off && needs_only_silence {
         true => members.silent_since(&node) + cluster.config().cluster.timing.deadtime,
         false => members.silence_deadline(&node),
     };
