@@ -163,5 +163,5 @@ fn a_node_that_has_its_address_continues_without_one_that_has_none() {
     let granted_at = now();
     grant_address(&testbed, "b");
     testbed.wait_until_served_by("b", granted_at);
-    assert_eq!(testbed.observer.responding_hosts(), ["b"]);
+    testbed.wait_until_only_responder("b");
 }

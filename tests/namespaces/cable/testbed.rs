@@ -216,6 +216,15 @@ impl Testbed {
         served_at.unwrap_or_else(|| self.fail(&format!("{name} does not answer the client")))
     }
 
+    /// Waits until the observer receives responses from `name`, and requires that no other host is responding.
+    pub fn wait_until_only_responder(&self, name: &str) {
+        let responders = || Some(self.observer.responding_hosts()).filter(|hosts| !hosts.is_empty());
+        let hosts = wait_until(TIMEOUT, Duration::from_millis(5), responders).unwrap_or_default();
+        if hosts != [name] {
+            self.fail(&format!("{hosts:?} respond, but only {name} should"));
+        }
+    }
+
     /// Waits for `duration` nanoseconds while the client and the observer keep measuring. Returns the time afterwards.
     pub fn observe_for(&self, duration: u64) -> u64 {
         let end = now() + duration;
