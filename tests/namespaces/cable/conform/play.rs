@@ -16,7 +16,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// The deadtime outlasts the stalls of a busy machine. `initdead` never expires, so the first placement sees every node.
-const TIMING_CONFIG: &str = "keepalive 200ms\nwarntime 1500ms\ndeadtime 3s\ninitdead 120s\n";
+/// A node of a pair may wait one turn before it fences, and the default turn would exceed [`IDLE_TIMEOUT`].
+const TIMING_CONFIG: &str = "keepalive 200ms\nwarntime 1500ms\ndeadtime 3s\ninitdead 120s\ntimeout fence 5s\n";
 /// The longest time from an event until the cluster is idle.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
