@@ -98,7 +98,8 @@ fn block_heartbeats_on_a(testbed: &Testbed, answers_ping: bool) {
 fn assert_blocked(testbed: &Testbed, node: &str, text: &str) {
     testbed.wait_for_status(node, text, |status| status.summary.contains(text));
     testbed.observe_for(3 * DEADTIME);
-    testbed.wait_until_only_responder("a");
+    let log = testbed.cluster.run_command("b", &["timeline"]).unwrap().1;
+    assert_eq!(testbed.observer.responding_hosts(), ["a"], "{log}");
 }
 
 /// Harm: planned moves work, but after a power loss the standby waits forever, because the network still answers for

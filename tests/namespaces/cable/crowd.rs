@@ -123,10 +123,11 @@ fn the_end_of_a_split_interrupts_no_client() {
     );
     assert_eq!(observer.ownership(split_at, to).overlap, 0);
     let log = || cluster.log_tail(&owner, 150);
+    assert!(last_owner == owner && stats.longest_gap <= ms(200) + stalled, "{last_owner}: {stats:?}\n{}", log());
     // All daemons share the processors with the client, so responses may be late. The simulator limits their heartbeats.
     let is_complete = || (client.stats(healed_at, to).lost_requests == 0).then_some(());
     let has_lost_none = wait_until(SETTLE_TIMEOUT, Duration::from_millis(20), is_complete).is_some();
-    assert!(last_owner == owner && has_lost_none, "{last_owner}: {stats:?}\n{}", log());
+    assert!(has_lost_none, "{stats:?}\n{}", log());
 }
 
 /// R-LEDGER-2, R-LEDGER-4: seven nodes are voters and the others are plain members. Lost voters are replaced, and
