@@ -1,10 +1,11 @@
-//! The weights of `hearth lvs` reach the directors of all nodes.
+//! The weights of `hearth lvs` reach the directors of all nodes, and outlast their replacement.
 //!
 //! The load balancer is added during maintenance, so its directors stay in standby and need no IPVS in the kernel.
 
-use crate::testbed::{ADDRESS_LINE, ECHO_PORT, Testbed};
+use crate::testbed::{ADDRESS_LINE, ECHO_PORT, Testbed, programs};
 use hearth_api::{BalanceView, RealServerState};
 use hearth_lab::{ConfigFiles, wait_until};
+use nix::sys::signal::Signal;
 use std::time::Duration;
 
 const SERVERS: &str = "serve 10.77.0.60:80 dr 192.0.2.11 192.0.2.12 check program /bin/true\n\
@@ -60,4 +61,40 @@ fn a_drain_applies_to_every_director_even_if_it_was_down() {
     testbed.cluster.lab.power_on("b").unwrap();
     testbed.cluster.start("b").unwrap();
     expect_drained(&testbed, "b", &["192.0.2.12:80"]);
+}
+
+/// Harm: directors outlive the daemon, so they keep running the old release until the next reboot.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_restarted_daemon_replaces_only_a_director_with_an_outdated_program() {
+    let testbed = start_pair();
+    testbed.run_command("a", &["lvs", "weight", "192.0.2.12:80", "0"]);
+    let (lab, timeout) = (&testbed.cluster.lab, Duration::from_secs(20));
+    let director = |node: &str| {
+        let mut directors = lab.host(node).unwrap().processes();
+        directors.retain(|process| process.command.contains("--director"));
+        directors.pop().filter(|_| directors.is_empty())
+    };
+    let wait_for = |condition: &dyn Fn() -> bool| {
+        wait_until(timeout, Duration::from_millis(20), || condition().then_some(())).expect("a change of director")
+    };
+
+    let (host, first) = (lab.host("b").unwrap(), director("b").unwrap());
+    host.signal(&first, Signal::SIGTERM).unwrap();
+    wait_for(&|| director("b").is_none());
+    std::fs::copy(programs().hearthd, lab.host_dir("b").join("outdated")).unwrap();
+    let command = Vec::from_iter(["/mnt/outdated"].into_iter().chain(first.command.split_whitespace().skip(1)));
+    host.spawn_detached(&command, &[], &lab.host_dir("b").join("log/outdated.log")).unwrap();
+    expect_drained(&testbed, "b", &["192.0.2.12:80"]);
+
+    let current = director("a").unwrap();
+    for node in ["a", "b"] {
+        let host = lab.host(node).unwrap();
+        let daemon = host.processes().into_iter().find(|process| process.command.contains("--supervised")).unwrap();
+        host.signal(&daemon, Signal::SIGKILL).unwrap();
+    }
+    wait_for(&|| director("b").is_some_and(|process| process.name == "hearthd"));
+    expect_drained(&testbed, "b", &["192.0.2.12:80"]);
+    testbed.wait_until_settled("a");
+    assert_eq!(director("a").unwrap().pid, current.pid);
 }

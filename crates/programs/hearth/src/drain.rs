@@ -3,11 +3,12 @@
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error, run_on_node};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
+use crate::status::query_status;
 use hearth_api::{
     AttributeScope, AttributeView, BalanceReply, BalanceRequest, CONFIGURED_WEIGHT, FileOperation, FileResult, Reply,
     Request, Status, WEIGHT_SET,
 };
-use hearth_director::RealServerSelector;
+use hearth_director::{RealServerSelector, WeightOverrides};
 use hearth_display::sanitize_lines;
 use hearth_display::status::directors::run_dir;
 use hearth_runtime::director::{DIRECTOR_AGENTS, parse_target, query_all};
@@ -25,23 +26,50 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sets the weight of a real server in every director of the cluster. `None` restores the configured weight.
 pub(crate) fn set_weight(socket: &Path, server: &str, weight: Option<u16>) -> Result<Exit, CliError> {
-    let selector = parse_target(server).ok_or_else(|| {
+    // An earlier weight for a single port would take precedence over one for the address.
+    set_weights(socket, parse_server(server)?, |_| weight)?;
+    Ok(Exit::Success)
+}
+
+/// Returns the weights that operators have set for the address of `server`, and for its single ports.
+pub(crate) fn query_weights(socket: &Path, server: &str) -> Result<WeightOverrides, CliError> {
+    let (ip, status) = (parse_server(server)?.ip, query_status(socket, RESPONSE_TIMEOUT)?);
+    Ok(weights(&status)
+        .filter_map(|(it, attribute)| Some((it, attribute.value.parse().ok().filter(|_| it.ip == ip)?)))
+        .collect())
+}
+
+/// Restores the weights that [`query_weights`] has returned.
+pub(crate) fn restore_weights(socket: &Path, server: &str, earlier: &WeightOverrides) -> Result<(), CliError> {
+    set_weights(socket, parse_server(server)?, |selector| earlier.get(selector).copied())
+}
+
+fn parse_server(server: &str) -> Result<RealServerSelector, CliError> {
+    parse_target(server).ok_or_else(|| {
         CliError::new(Exit::Negative, format!("`{server}` is not a valid real server address"))
             .help("`hearth lvs` lists the servers; use a name from that list")
-    })?;
-    let text = set_local_weight(run_dir(socket), server, weight)?;
-    write_stdout(&(sanitize_lines(&text) + "\n"))?;
+    })
+}
 
-    let status = commit_weight(socket, selector, weight).map_err(|error| {
+/// Sets the weight of `selector` and, if that is an address, of each of its ports that has a weight of its own.
+fn set_weights(
+    socket: &Path,
+    selector: RealServerSelector,
+    weight_of: impl Fn(&RealServerSelector) -> Option<u16>,
+) -> Result<(), CliError> {
+    let text = set_local_weight(run_dir(socket), &selector.to_string(), weight_of(&selector))?;
+    let status = commit_weights(socket, selector, &weight_of).map_err(|error| {
         let text = format!("only this node has the new weight, so a failover may undo it: {}", error.text);
         CliError::new(error.exit, text).help("check `hearth status`, then repeat the command")
     })?;
+
     let all_ports = RealServerSelector { port: None, ..selector };
-    if weight.is_none() && weights(&status).any(|(other, it)| other == all_ports && it.value != CONFIGURED_WEIGHT) {
+    let applies = |(other, it): (_, &AttributeView)| other == all_ports && it.value != CONFIGURED_WEIGHT;
+    if weight_of(&selector).is_none() && weights(&status).any(applies) {
         return Err(CliError::new(Exit::Negative, format!("the weight for all ports of {all_ports} still applies"))
             .help(format!("run `hearth lvs enable {all_ports}`")));
     }
-    Ok(Exit::Success)
+    write_stdout(&(sanitize_lines(&text) + "\n")).map(drop)
 }
 
 /// Sets the weight in the directors of this node, which also validate `server`. Returns their confirmations.
@@ -73,19 +101,26 @@ fn set_local_weight(run_dir: &Path, server: &str, weight: Option<u16>) -> Result
     Ok(confirmed.join("\n"))
 }
 
-/// Stores a weight in the cluster state, and returns the first status in which it is committed.
-fn commit_weight(socket: &Path, selector: RealServerSelector, weight: Option<u16>) -> Result<Status, CliError> {
+/// Stores weights in the cluster state, and returns the first status in which they are committed.
+fn commit_weights(
+    socket: &Path,
+    selector: RealServerSelector,
+    weight_of: impl Fn(&RealServerSelector) -> Option<u16>,
+) -> Result<Status, CliError> {
     let mut selectors = BTreeSet::from([selector]);
     if selector.port.is_none() {
-        // An earlier weight for a single port would take precedence.
-        let status = query_status(socket)?;
-        selectors.extend(weights(&status).map(|(other, _)| other).filter(|other| other.ip == selector.ip));
+        for port in query_weights(socket, &selector.to_string())?.into_keys().filter(|it| it.port.is_some()) {
+            // The daemon delivers the weight too, but possibly after this command has ended. A director refuses a port
+            // that it no longer has.
+            let _ = set_local_weight(run_dir(socket), &port.to_string(), weight_of(&port));
+            selectors.insert(port);
+        }
     }
 
-    let value = weight.map_or_else(|| CONFIGURED_WEIGHT.to_owned(), |weight| weight.to_string());
     for selector in &selectors {
+        let value = weight_of(selector).map_or_else(|| CONFIGURED_WEIGHT.to_owned(), |weight| weight.to_string());
         let of = AttributeScope::Set { set: WEIGHT_SET.to_owned() };
-        let request = Request::Attribute { of, name: selector.to_string(), value: Some(value.clone()), delay_ms: 0 };
+        let request = Request::Attribute { of, name: selector.to_string(), value: Some(value), delay_ms: 0 };
         match query(socket, &request, RESPONSE_TIMEOUT)? {
             Reply::Done { .. } => {}
             other => return Err(reply_error(&other)),
@@ -94,7 +129,7 @@ fn commit_weight(socket: &Path, selector: RealServerSelector, weight: Option<u16
 
     let deadline = Instant::now() + COMMIT_TIMEOUT;
     while Instant::now() < deadline {
-        let status = query_status(socket)?;
+        let status = query_status(socket, RESPONSE_TIMEOUT)?;
         if !weights(&status).any(|(other, attribute)| attribute.is_pending && selectors.contains(&other)) {
             return Ok(status);
         }
@@ -107,14 +142,6 @@ fn commit_weight(socket: &Path, selector: RealServerSelector, weight: Option<u16
 fn weights(status: &Status) -> impl Iterator<Item = (RealServerSelector, &AttributeView)> {
     let is_weight = |it: &&AttributeView| matches!(&it.of, AttributeScope::Set { set } if set == WEIGHT_SET);
     status.attributes.iter().filter(is_weight).filter_map(|it| Some((parse_target(&it.name)?, it)))
-}
-
-/// Queries the status without that of the directors, which may be slow to respond.
-fn query_status(socket: &Path) -> Result<Status, CliError> {
-    match query(socket, &Request::Status, RESPONSE_TIMEOUT)? {
-        Reply::Status { status } => Ok(*status),
-        other => Err(reply_error(&other)),
-    }
 }
 
 /// Stops sending new connections to a real server, and waits until its existing connections have ended.
@@ -147,7 +174,7 @@ pub(crate) fn wait_until_idle(socket: &Path, server: &str, timeout: Option<Durat
 
 /// Returns the number of connections that the active directors forward to `server`, or `None` if one still sends new ones.
 fn count_connections(socket: &Path, server: &str) -> Result<Option<u64>, CliError> {
-    let status = query_status(socket)?;
+    let status = query_status(socket, RESPONSE_TIMEOUT)?;
     let is_director = |agent: &str| agent.rsplit(':').next().is_some_and(|name| DIRECTOR_AGENTS.contains(&name));
     let balancers = status.resources.iter().filter(|resource| is_director(&resource.agent));
     let mut nodes: BTreeSet<&String> = balancers.filter_map(|resource| resource.node.as_ref()).collect();
@@ -163,8 +190,8 @@ fn count_connections(socket: &Path, server: &str) -> Result<Option<u64>, CliErro
             Ok(_) => "its response is invalid".to_owned(),
             Err(reason) => reason,
         };
-        return Err(CliError::new(Exit::Error, format!("cannot count the connections on {node}: {reason}"))
-            .help(format!("run the command on {node}")));
+        let help = if *node == status.local { "see `hearth lvs`".into() } else { format!("run the command on {node}") };
+        return Err(CliError::new(Exit::Error, format!("cannot count the connections on {node}: {reason}")).help(help));
     }
     Ok(counts.into_iter().sum())
 }

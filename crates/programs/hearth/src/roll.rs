@@ -1,6 +1,6 @@
 //! `hearth lvs roll`: runs a command on each real server in turn, without interrupting clients.
 
-use crate::drain::{drain_real_server, set_weight, wait_until_idle};
+use crate::drain::{drain_real_server, query_weights, restore_weights, wait_until_idle};
 use crate::error::{CliError, Exit};
 use crate::output::{quote_argument, write_stdout};
 use clap::Args;
@@ -72,8 +72,8 @@ fn host_of_address(address: &str) -> String {
     address.parse::<SocketAddr>().map_or_else(|_| address.to_owned(), |address| address.ip().to_string())
 }
 
-/// Drains one real server, runs the command on it, and enables it again once it is healthy. A server that an operator
-/// has already drained keeps its weights, and so stays out of service.
+/// Drains one real server, runs the command on it, and restores its weights once it is healthy. A server or a port that
+/// an operator has already drained stays out of service.
 fn roll_server(socket: &Path, server: &str, options: &RollOptions) -> Result<(), CliError> {
     let timeout = Duration::from_secs(options.within);
     let directors = active_directors(socket);
@@ -83,7 +83,8 @@ fn roll_server(socket: &Path, server: &str, options: &RollOptions) -> Result<(),
     }
 
     let was_drained = is_drained(&directors, server);
-    let restore_weight = || if was_drained { Ok(()) } else { set_weight(socket, server, None).map(drop) };
+    let earlier = query_weights(socket, server)?;
+    let restore_weight = || if was_drained { Ok(()) } else { restore_weights(socket, server, &earlier) };
     if was_drained {
         write_stdout(&format!("{server} is already drained, and will stay drained until `hearth lvs enable`.\n"))?;
         wait_until_idle(socket, server, Some(timeout))?;
@@ -97,7 +98,10 @@ fn roll_server(socket: &Path, server: &str, options: &RollOptions) -> Result<(),
     write_stdout(&(sanitize_lines(&format!("{server}: {}", options.command.join(" "))) + "\n"))?;
     let mut words = options.via.split_whitespace();
     let result = Command::new(words.next().unwrap_or("ssh")).args(words).arg(server).args(&options.command).status();
-    let remedy = format!("it remains drained; once it is fixed, run: hearth lvs enable {}", quote_argument(server));
+    let mut remedy = format!("it remains drained; once it is fixed, run: hearth lvs enable {}", quote_argument(server));
+    for (selector, weight) in earlier.iter().filter(|_| !was_drained) {
+        remedy += &format!("; hearth lvs weight {} {weight}", quote_argument(&selector.to_string()));
+    }
     match result {
         Ok(status) if status.success() => {}
         Ok(status) => {
@@ -152,65 +156,4 @@ fn service_dependent_on<'a>(views: &'a [BalanceView], server: &str) -> Option<&'
                 .any(|real_server| host_of_address(&real_server.address) != server && is_serving(real_server))
     };
     virtual_servers.filter(is_needed).map(|virtual_server| virtual_server.service.as_str()).next()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use hearth_api::{BalanceReply, BalanceRequest, RealServerView, VirtualServerView};
-    use std::io::{BufRead, BufReader, Write};
-    use std::os::unix::net::UnixListener;
-    use std::sync::mpsc::{Receiver, channel};
-
-    /// Starts a mock director whose server 192.0.2.1 is drained. Returns the weights that are requested from it.
-    fn start_director(run_dir: &Path) -> Receiver<Option<u16>> {
-        let real_server = |address: &str, state, weight| RealServerView {
-            address: address.into(),
-            method: "dr".into(),
-            weight,
-            state,
-            since_ms: 0,
-            reason: None,
-            check: String::new(),
-            is_healthy: true,
-        };
-        let real_servers = vec![
-            real_server("192.0.2.1:80", RealServerState::Drained, 0),
-            real_server("192.0.2.2:80", RealServerState::Up, 1),
-        ];
-        let server = VirtualServerView { service: "shop".into(), scheduler: "rr".into(), real_servers, fallback: None };
-        let view = BalanceView { is_owner: true, virtual_servers: vec![server], ..BalanceView::default() };
-
-        let directory = run_dir.join("director");
-        std::fs::create_dir(&directory).unwrap();
-        std::fs::write(directory.join("shop.role"), "own").unwrap();
-        let listener = UnixListener::bind(directory.join("shop.sock")).unwrap();
-        let (sender, weights) = channel();
-        std::thread::spawn(move || {
-            for mut stream in listener.incoming().map(Result::unwrap) {
-                let line = BufReader::new(&stream).lines().next().unwrap().unwrap();
-                let reply = match serde_json::from_str(&line).unwrap() {
-                    BalanceRequest::Weight { weight, .. } => {
-                        sender.send(weight).unwrap();
-                        BalanceReply::Done { text: String::new() }
-                    }
-                    _ => BalanceReply::View { view: view.clone() },
-                };
-                writeln!(stream, "{}", serde_json::to_string(&reply).unwrap()).unwrap();
-            }
-        });
-        weights
-    }
-
-    /// Harm: an upgrade of all real servers sends clients to one that an operator has taken out of service.
-    #[test]
-    fn a_drained_server_stays_drained() {
-        let run_dir = tempfile::tempdir().unwrap();
-        let weights = start_director(run_dir.path());
-        // A command that cannot be started restores the weight at once.
-        let options = RollOptions { only: Vec::new(), via: "/nonexistent".into(), within: 1, command: Vec::new() };
-
-        assert!(roll_server(&run_dir.path().join("control"), "192.0.2.1", &options).is_err());
-        assert_eq!(weights.try_iter().collect::<Vec<_>>(), []);
-    }
 }

@@ -73,11 +73,14 @@ pub(crate) fn run_owns(socket: &Path, options: &OwnsOptions) -> Result<Exit, Cli
 
 /// Queries the status from the daemon, and adds the state of the directors on this node.
 pub(crate) fn fetch_status(socket: &Path, timeout: std::time::Duration) -> Result<Status, CliError> {
+    let status = query_status(socket, timeout)?;
+    Ok(Status { directors: directors::listed_directors(director_views(run_dir(socket))), ..status })
+}
+
+/// Queries the status without that of the directors, which may be slow to respond.
+pub(crate) fn query_status(socket: &Path, timeout: std::time::Duration) -> Result<Status, CliError> {
     match query(socket, &Request::Status, timeout)? {
-        Reply::Status { mut status } => {
-            status.directors = directors::listed_directors(director_views(run_dir(socket)));
-            Ok(*status)
-        }
+        Reply::Status { status } => Ok(*status),
         other => Err(reply_error(&other)),
     }
 }

@@ -101,6 +101,13 @@ verdict "and nobody missed one" [ -z "$(grep none /run/asked)" ]; cat /run/asked
 open() { ask lvs --save | grep -- "-a -t 10.9.0.50:7 -r 10.9.0.1$1:7 -g -w [1-9]" >/dev/null; }
 closed() { ! open "$@"; }
 verdict "w1 is there" within 10 open 1
+has_weight() { ask lvs --save | grep -- "-a -t 10.9.0.50:7 -r 10.9.0.11:7 -g -w $1\$" >/dev/null; }
+for weight in 5 0; do
+    ask lvs weight 10.9.0.11:7 $weight
+    verdict "a server with weight $weight is upgraded" quietly ask lvs roll --only 10.9.0.11 --via /bin/reach -- true
+    verdict "its port keeps weight $weight" has_weight $weight
+done
+ask lvs enable 10.9.0.11
 began=$(now); ip link set w1eth0 down
 verdict "w1 is out when it is silent" within 20 closed 1; echo "after $(since "$began")"
 kill "$(cat /run/talker.2)"
@@ -109,6 +116,16 @@ verdict "the fallback answers when nobody is left" within 20 sorry
 ask status --json >/run/status; verdict "the status says so" grep -q 'HAS NO REAL SERVER LEFT' /run/status
 ip link set w1eth0 up; begin 2
 verdict "both are back" within 60 shared 10.9.0.50:7
+
+echo "--- an upgrade replaces the active directors"
+pids_of() { ps w | awk -v word="$1" '$0 ~ "hearthd .*" word && !/awk/ { print $1 }'; }
+outdated=$(pids_of 'director echo')
+program=$(command -v hearthd); cp "$program" "$program.new"; mv "$program.new" "$program"
+kill -9 $(pids_of 'state /var/a$')
+on a hearthd -d /etc/a --run /run/a --state /var/a </dev/null >>/run/log.a 2>&1 &
+is_replaced() { set -- $(pids_of 'director echo'); [ $# = 1 ] && [ "$1" != "$outdated" ]; }
+verdict "the director is a new process" within 60 is_replaced
+verdict "it shares the connections" within 20 shared 10.9.0.50:7
 ask timeline --last 12
 echo "ok all was played"
 sync

@@ -7,6 +7,9 @@ use hearth_agents::runner::AddressFuture;
 use hearth_api::{BalanceReply, BalanceRequest, BalanceView};
 use hearth_lvs::{Ipvs, SyncDaemon};
 use hearth_types::{NodeName, OpAction, OpOutcome, OpRequest, ResourceSpec};
+use nix::sys::signal::{Signal, kill};
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+use nix::unistd::Pid;
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -21,6 +24,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a director may take to reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an outdated director may take to exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The backend that starts and queries the directors of this node.
@@ -88,9 +93,28 @@ impl DirectorBackend {
         Err(io::Error::other("its director is not listening; see the log for the reason"))
     }
 
+    /// Ends a running director whose program an upgrade has replaced. Its virtual servers stay in the kernel.
+    fn end_outdated_director(&self, run_files: &RunFiles) {
+        let stream = UnixStream::connect(run_files.socket()).ok();
+        let Some(peer) = stream.and_then(|stream| getsockopt(&stream, PeerCredentials).ok()) else { return };
+        // The link ends in " (deleted)" after an upgrade, and cannot be read once the process has exited.
+        let is_outdated = || std::fs::read_link(format!("/proc/{}/exe", peer.pid())).is_ok_and(|it| it != self.program);
+        if is_outdated() && kill(Pid::from_raw(peer.pid()), Signal::SIGTERM).is_ok() {
+            tracing::info!("{}: replacing its director, which is running an outdated program", run_files.name());
+            let deadline = Instant::now() + EXIT_TIMEOUT;
+            while is_outdated() && Instant::now() < deadline {
+                std::thread::sleep(CONNECT_RETRY_INTERVAL);
+            }
+        }
+    }
+
     /// Runs one operation. `caller` is dropped when the operation is cancelled or times out.
     fn run_operation(&self, action: OpAction, name: &str, caller: &Weak<()>) -> OpOutcome {
         let run_files = RunFiles::new(&self.run_dir, name);
+        if action == OpAction::Probe {
+            self.end_outdated_director(&run_files);
+        }
+
         let is_down = UnixStream::connect(run_files.socket()).is_err();
         if action == OpAction::Stop && is_down && !run_files.may_be_active() {
             return OpOutcome::Ok;

@@ -77,3 +77,19 @@ pub(crate) fn count_connections(run: &Path, server: &str) -> anyhow::Result<Opti
     let table = listing::read_table().context("cannot read the IPVS table")?;
     Ok(Some(listing::active_connections(&table, |address| selector.matches(*address))))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Harm: after an upgrade, a new director misreads the file, and sends clients to a drained server.
+    #[test]
+    fn the_file_of_release_0_5_0_opens() {
+        let run = tempfile::tempdir().unwrap();
+        let stored = r#"{"192.0.2.11":"0","192.0.2.12:80":"configured","[2001:db8::1]:443":"5"}"#;
+        std::fs::write(run.path().join("weights"), stored).unwrap();
+
+        let weights = Vec::from_iter(read_cluster_weights(run.path()).map(|(it, weight)| format!("{it} {weight:?}")));
+        assert_eq!(weights, ["192.0.2.11 Some(0)", "192.0.2.12:80 None", "[2001:db8::1]:443 Some(5)"]);
+    }
+}

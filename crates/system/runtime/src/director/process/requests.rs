@@ -52,7 +52,7 @@ impl DirectorProcess {
         }
 
         let weights = self.weights_with([(selected, weight)]);
-        self.save_weights(&weights)?;
+        self.save_weights(&weights).inspect_err(|error| tracing::error!("{selected} keeps its weight: {error:#}"))?;
         self.operator_weights = weights;
         self.apply_weights();
 
