@@ -16,7 +16,7 @@ const MAX_KEPT_ALERTS: usize = 64;
 /// The most alerts of one series that are sent within [`RATE_LIMIT_WINDOW`]. Further alerts are suppressed, except for
 /// the newest, which is sent when the window ends.
 const MAX_ALERT_BURST: usize = 3;
-const RATE_LIMIT_WINDOW: Duration = Duration::from_secs(600);
+pub(super) const RATE_LIMIT_WINDOW: Duration = Duration::from_secs(600);
 
 /// An alert that the DC should send. This node keeps it in case the DC dies.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! Decides when a condition has lasted long enough for an alert: a group that is down, a failover at risk, a dead heartbeat path.
 
 use crate::Condition;
+use crate::effects::alert_queue::RATE_LIMIT_WINDOW;
 use hearth_scheduler::Demand;
 use hearth_types::{GroupId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -43,9 +44,21 @@ struct ObservedCondition {
     is_alert_sent: bool,
 }
 
+/// The end of a condition that another node had to report.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct RemoteAllClear {
+    at: Timestamp,
+    /// True if the condition had ended shortly before as well. The rate limit of the other node may then delay the
+    /// alert, which is lost if that node dies.
+    may_be_delayed: bool,
+}
+
 /// The tracker of the alert conditions that have been observed and have not cleared.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct ConditionTracker(Vec<(Condition, ObservedCondition)>);
+pub(crate) struct ConditionTracker {
+    observed: Vec<(Condition, ObservedCondition)>,
+    remote_all_clears: Vec<(Condition, RemoteAllClear)>,
+}
 
 /// The state of a condition in one review.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -75,16 +88,17 @@ impl ConditionState {
 
 impl ConditionTracker {
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.observed.is_empty()
     }
 
     pub(crate) fn conditions(&self) -> impl Iterator<Item = &Condition> {
-        self.0.iter().map(|(condition, _)| condition)
+        let delayed = self.remote_all_clears.iter().filter(|(_, it)| it.may_be_delayed);
+        self.observed.iter().map(|(condition, _)| condition).chain(delayed.map(|(condition, _)| condition))
     }
 
     /// Returns true if an alert may become due without any change of the cluster.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.0
+        self.observed
             .iter()
             .any(|(_, it)| (it.since.is_some() && !it.is_confirmed) || it.receding_since.is_some() || it.may_expire)
     }
@@ -96,7 +110,9 @@ impl ConditionTracker {
         is_reporting_node: bool,
         now: Timestamp,
     ) -> Vec<(Condition, bool, String)> {
-        let (mut before, mut alerts) = (BTreeMap::from_iter(std::mem::take(&mut self.0)), Vec::new());
+        let (mut before, mut alerts) = (BTreeMap::from_iter(std::mem::take(&mut self.observed)), Vec::new());
+        let mut all_clears = BTreeMap::from_iter(std::mem::take(&mut self.remote_all_clears));
+        all_clears.retain(|_, it| now.since(it.at) < RATE_LIMIT_WINDOW);
         for (condition, state) in states {
             // Each node sees its own heartbeat paths. Everything else is the same on all nodes, so only one reports it.
             let is_sender = matches!(condition, Condition::LinkDown(_)) || is_reporting_node;
@@ -106,12 +122,12 @@ impl ConditionTracker {
             match (state, before.remove(&condition)) {
                 (ConditionState::Unsettled, previous) => {
                     let confirmed = previous.filter(|it| it.is_confirmed || it.was_confirmed);
-                    self.0.extend(confirmed.map(|it| (condition, ObservedCondition { may_expire: true, ..it })));
+                    self.observed.extend(confirmed.map(|it| (condition, ObservedCondition { may_expire: true, ..it })));
                 }
                 (ConditionState::Pending, previous) => {
                     let previous = previous.unwrap_or_default();
                     let since = previous.since.or(Some(now));
-                    self.0.push((condition, ObservedCondition { since, suspected_since: None, ..previous }));
+                    self.observed.push((condition, ObservedCondition { since, suspected_since: None, ..previous }));
                 }
                 (
                     ConditionState::Confirmed(text) | ConditionState::Holds(text) | ConditionState::Suspected(text),
@@ -128,14 +144,14 @@ impl ConditionTracker {
                     if observed.is_confirmed && is_sender && !std::mem::replace(&mut observed.is_alert_sent, true) {
                         send(true, text);
                     }
-                    self.0.push((condition, observed));
+                    self.observed.push((condition, observed));
                 }
                 (ConditionState::Receding(_), Some(previous))
                     if (previous.is_confirmed || previous.was_confirmed)
                         && now.since(previous.receding_since.unwrap_or(now)) < CONFIRM_AFTER =>
                 {
                     let receding_since = previous.receding_since.or(Some(now));
-                    self.0.push((condition, ObservedCondition { since: None, receding_since, ..previous }));
+                    self.observed.push((condition, ObservedCondition { since: None, receding_since, ..previous }));
                 }
                 // A node that has reported a condition while it was cut off also reports the end, of which the DC knows nothing.
                 (ConditionState::Cleared(text) | ConditionState::Receding(text), Some(previous))
@@ -143,14 +159,29 @@ impl ConditionTracker {
                 {
                     send(false, text)
                 }
-                (ConditionState::Cleared(_) | ConditionState::Receding(_), _) => {}
+                (ConditionState::Cleared(_) | ConditionState::Receding(_), Some(previous))
+                    if previous.is_confirmed || previous.was_confirmed =>
+                {
+                    let may_be_delayed = all_clears.contains_key(&condition);
+                    all_clears.insert(condition, RemoteAllClear { at: now, may_be_delayed });
+                }
+                (ConditionState::Cleared(text) | ConditionState::Receding(text), _) => {
+                    if is_sender && all_clears.get(&condition).is_some_and(|it| it.may_be_delayed) {
+                        send(false, text);
+                    }
+                }
             }
         }
+        for (condition, ..) in &alerts {
+            all_clears.remove(condition);
+        }
+        self.remote_all_clears = Vec::from_iter(all_clears);
+
         // A condition on which the findings are inconclusive has not ended, such as a dead path to a node that is now offline.
         // What holds afterwards may have another cause, so it must last again.
         for (condition, observed) in before.into_iter().filter(|(_, it)| it.is_confirmed || it.was_confirmed) {
             let is_alert_sent = observed.is_alert_sent;
-            self.0.push((
+            self.observed.push((
                 condition,
                 ObservedCondition { was_confirmed: true, is_alert_sent, ..ObservedCondition::default() },
             ));
@@ -164,11 +195,13 @@ mod tests {
     use super::*;
 
     /// Observes one condition at these times in seconds. `+` holds, `?` is suspected, `.` is pending, `!` is unsettled, `-` is cleared, `~` is
-    /// receding, and `_` is inconclusive. Returns the times of the alerts, negative for an all-clear.
-    fn alert_times(steps: &str, condition: &Condition, is_reporting_node: bool) -> Vec<i64> {
+    /// receding, and `_` is inconclusive. Returns the times of the alerts, negative for an all-clear. The node becomes the reporting
+    /// node at a step that ends in `*`.
+    fn alert_times(steps: &str, condition: &Condition, mut is_reporting_node: bool) -> Vec<i64> {
         let mut tracker = ConditionTracker::default();
         let mut observe = |step: &str| {
-            let (sign, seconds) = (&step[..1], step[1..].parse::<i64>().unwrap());
+            is_reporting_node |= step.ends_with('*');
+            let (sign, seconds) = (&step[..1], step[1..].trim_end_matches('*').parse::<i64>().unwrap());
             let state = match sign {
                 "+" => Some(ConditionState::Holds(String::new())),
                 "?" => Some(ConditionState::Suspected(String::new())),
@@ -205,6 +238,21 @@ mod tests {
             ("+0 +10 ~20 +22 ~40 ~50 ~70", &[10, -50]),
         ] {
             assert_eq!(alert_times(steps, &Condition::AtRisk, true), expected, "{steps}");
+        }
+    }
+
+    /// Harm: the reporting node dies while its rate limit delays an all-clear, and the last alert says "down" forever.
+    #[test]
+    fn a_new_reporting_node_sends_an_all_clear_that_may_have_been_delayed() {
+        for (steps, expected) in [
+            ("+0 +10 -20 +30 +40 -50 -60 .70* -71 -80", &[-71][..]),
+            ("+0 +10 -20 +30 +40 -50 +70* +80 -90 -100", &[80, -90]),
+            // The first all-clear is never delayed, and none is delayed for longer than the window.
+            ("+0 +10 -20 -30*", &[]),
+            ("+0 +10 -20 +30 +40 -50 -650*", &[]),
+            ("+0 +10 -20 +700 +710 -720 -730*", &[]),
+        ] {
+            assert_eq!(alert_times(steps, &Condition::AtRisk, false), expected, "{steps}");
         }
     }
 
