@@ -190,15 +190,19 @@ pub(crate) fn resolve_silent_peer(
         false => members.silence_deadline(&node),
     };
     let lost_at = if is_confirmed_off { silent_at } else { members.lost_at(&node) };
+    let try_again = || format!("try again in {} s", lost_at.since(now).as_millis().div_ceil(1000));
     if never_seen && now < silent_at {
         let reason = format!("{node} has sent no heartbeat since this node started, and may still be booting");
-        let help = format!("try again in {} s", lost_at.since(now).as_millis().div_ceil(1000));
-        return Err(refused(reason, Some(&help), false));
+        return Err(refused(reason, Some(&try_again()), false));
     }
 
-    if members.is_alive(&node) || now < lost_at {
+    if members.is_alive(&node) {
         let help = "to stop it, run `hearth stop` there".to_owned();
         return Err(refused(format!("{node} is not off: it is still sending heartbeats"), Some(&help), false));
+    }
+    if now < lost_at {
+        let reason = format!("{node} is sending no heartbeats, but does not count as lost yet");
+        return Err(refused(reason, Some(&format!("{}; `hearth status` shows any signs of life", try_again())), false));
     }
 
     if !is_confirmed_off && lease.is_cut_off(cluster) {
