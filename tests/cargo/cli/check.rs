@@ -57,6 +57,23 @@ fn the_waits_of_a_fenced_pair_are_named() {
     }
 }
 
+/// Harm: an administrator who comes from Heartbeat first learns in a failover that a script which sleeps is killed.
+#[test]
+fn the_default_timeouts_of_a_script_are_named() {
+    for (timeouts, is_named) in
+        [("", true), ("timeout start 5m\n", true), ("timeout start 5m\ntimeout stop 5m\n", false)]
+    {
+        let dir = config_dir(&format!("{HA_CF}{timeouts}"));
+        let is_printed = || String::from_utf8_lossy(&run_check(dir.path()).stdout).contains("[hung-script]");
+        assert!(!is_printed(), "an address is no script");
+
+        std::fs::create_dir(dir.path().join("resource.d")).unwrap();
+        std::fs::copy("/bin/true", dir.path().join("resource.d/shop")).unwrap();
+        std::fs::write(dir.path().join("haresources"), "h1 shop\n").unwrap();
+        assert_eq!(is_printed(), is_named, "{timeouts}");
+    }
+}
+
 /// Harm: a pair with a single network appears to have a redundant one.
 #[test]
 fn ucast_lines_on_one_interface_count_as_one_path() {

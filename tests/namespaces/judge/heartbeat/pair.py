@@ -49,6 +49,10 @@ class Pair(Site):
     def start_time(self) -> float:
         return max((script.delay for script in self.scripts), default=0)
 
+    def sleep_time(self) -> float:
+        """Returns for how many seconds a script itself sleeps, rather than a unit that it calls."""
+        return self.start_time() if self.values["actions"] == "slow" else 0
+
     def fence_turn(self) -> float:
         return FENCE_TURN + TIMERS[self.values["timers"]][1] / 1000
 

@@ -10,7 +10,7 @@ pub(crate) mod guarantees;
 mod interpretation;
 mod json;
 mod kernel;
-mod scripts;
+pub(crate) mod scripts;
 
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;

@@ -1,32 +1,44 @@
-//! Finds scripts that have no `status` action, and names that do not refer to a plain script.
+//! Finds scripts that have no `status` action or no timeouts, and names that do not refer to a plain script.
 
 use hearth_config::{Config, Environment};
 use hearth_runtime::director::is_built_in;
 use hearth_runtime::{ActionSupport, CallingConvention, ScriptSource};
-use hearth_types::{AgentClass, ResourceKind, ScriptName};
+use hearth_types::{AgentClass, OpAction, ResourceKind, ResourceSpec, ScriptName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+
+/// The difference from Heartbeat, which waits for a script forever.
+pub(crate) const HUNG_SCRIPT: &str = "a script's start, or its stop after a fault, is killed after 60 s if it uses neither the disk nor the \
+    processor [hung-script]. If a script waits for that long, set `timeout start` and `timeout stop`";
 
 /// Returns one line for each script without a `status` action, and for each name that is not a script or is ambiguous.
 pub(super) fn describe_scripts(directory: &Path, config: &Config, system: &impl Environment) -> Vec<String> {
     let scripts = config.resources.resources().filter(|(_, spec)| matches!(spec.kind, ResourceKind::Script));
-    let external = scripts.filter(|(_, spec)| !is_built_in(directory, spec));
+    let external = Vec::from_iter(scripts.map(|(_, spec)| spec).filter(|spec| !is_built_in(directory, spec)));
     let argument_counts: BTreeMap<&str, usize> =
-        external.map(|(_, spec)| (spec.agent.as_str(), spec.args.len())).collect();
+        external.iter().map(|spec| (spec.agent.as_str(), spec.args.len())).collect();
     let ambiguous = describe_ambiguous_names(&argument_counts.keys().copied().collect(), system);
 
+    let lacks_timeout = |spec: &&&ResourceSpec| {
+        [OpAction::Start, OpAction::Stop].iter().any(|it| !config.configured_timeouts.contains(&(spec.id.clone(), *it)))
+    };
+    let without_timeout = BTreeSet::from_iter(external.iter().filter(lacks_timeout).map(|spec| spec.agent.as_str()));
+    let may_be_killed = without_timeout.into_iter().any(|name| find_plain_script(name, system).is_some());
+
     let without_status = argument_counts.into_iter().filter_map(|(name, argument_count)| {
-        // An OCF agent is monitored by its `monitor` action, and a unit by systemd.
-        let (class, path) = system.script(name).filter(|_| ScriptName::parse(name) == ScriptName::Plain(name))?;
-        if path.contains("/ocf/resource.d/") || path.contains("/systemd/") {
-            return None;
-        }
+        let (class, path) = find_plain_script(name, system)?;
         let convention = if class == AgentClass::Lsb { CallingConvention::Lsb } else { CallingConvention::Heartbeat };
         (ScriptSource::read(Path::new(&path), convention, argument_count).actions != ActionSupport::Status).then(|| {
             format!("{path} has no `status` action that checks the service, so a crash may go unnoticed, and a copy that Hearth has not started keeps running [no-status]. Add one that prints `running` or `stopped`")
         })
     });
-    without_status.chain(ambiguous).collect()
+    without_status.chain(ambiguous).chain(may_be_killed.then(|| HUNG_SCRIPT.to_owned())).collect()
+}
+
+/// Returns the class and the path of a script. An OCF agent and a unit bring their own monitor and timeouts.
+fn find_plain_script(name: &str, system: &impl Environment) -> Option<(AgentClass, String)> {
+    let script = system.script(name).filter(|_| ScriptName::parse(name) == ScriptName::Plain(name));
+    script.filter(|(_, path)| !path.contains("/ocf/resource.d/") && !path.contains("/systemd/"))
 }
 
 /// Returns one line for each name that is not a script or has several meanings. The line states the meaning on this
