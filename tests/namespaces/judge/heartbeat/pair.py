@@ -54,7 +54,7 @@ class Pair(Site):
         return self.start_time() if self.values["actions"] == "slow" else 0
 
     def fence_turn(self) -> float:
-        return FENCE_TURN + TIMERS[self.values["timers"]][1] / 1000
+        return FENCE_TURN + TIMERS[self.values["timers"]][1] / 1000 if self.has_power_switch else 0
 
     def timing(self) -> Timing:
         keepalive, deadtime, initdead = (milliseconds / 1000 for milliseconds in TIMERS[self.values["timers"]])
