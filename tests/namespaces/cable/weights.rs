@@ -95,6 +95,6 @@ fn a_restarted_daemon_replaces_only_a_director_with_an_outdated_program() {
     }
     wait_for(&|| director("b").is_some_and(|process| process.name == "hearthd"));
     expect_drained(&testbed, "b", &["192.0.2.12:80"]);
-    testbed.wait_until_settled("a");
+    testbed.wait_for_status("a", "the new daemon has a quorum", |status| status.quorum);
     assert_eq!(director("a").unwrap().pid, current.pid);
 }
