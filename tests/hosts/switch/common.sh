@@ -62,7 +62,7 @@ begin_pings() {
     PINGS=() PINGED=("$@") CONNECTIONS=()
     for address in "$@"; do
         within 30 "$address answers" client ping -c 1 -W 1 "$address"
-        ip netns exec "$TAG-client" ping -i 0.01 "$address" >"$LAB/ping-$address" &
+        ip netns exec "$TAG-client" ping -D -i 0.01 "$address" >"$LAB/ping-$address" &
         PINGS+=($!)
         ip netns exec "$TAG-client" ssh -F "$LAB/config" -o LogLevel=ERROR -o HostKeyAlias=vip -o ServerAliveInterval=1 -N "$address" &
         CONNECTIONS+=($!)
@@ -71,6 +71,8 @@ begin_pings() {
 }
 
 has_replies() { [ "$(wc -l <"$LAB/ping-$1")" -ge "$2" ]; }
+
+replies_after_gaps() { awk -F 'icmp_seq=' '/bytes from/ { if ($2 + 0 != last + 1) print; last = $2 + 0 }' "$LAB/ping-$1"; }
 
 # end_pings WHAT [REPLIES]: waits for so many more replies, and fails if a ping was lost or a connection has ended.
 end_pings() {
@@ -83,7 +85,7 @@ end_pings() {
     for address in "${PINGED[@]}"; do
         lost=$(sed -n 's/.*bytes from.*icmp_seq=\([0-9]*\) .*/\1/p' "$LAB/ping-$address" | awk '{ last = $1 } END { print last - NR }')
         echo "$1: $lost pings to $address were lost"
-        [ "$lost" = 0 ] || fail "$1 has interrupted $address"
+        [ "$lost" = 0 ] || fail "$1 has interrupted $address, before these replies: $(replies_after_gaps "$address")"
     done
 }
 

@@ -100,7 +100,7 @@ fn roll_server(socket: &Path, server: &str, options: &RollOptions) -> Result<(),
     let result = Command::new(words.next().unwrap_or("ssh")).args(words).arg(server).args(&options.command).status();
     let mut remedy = format!("it remains drained; once it is fixed, run: hearth lvs enable {}", quote_argument(server));
     for (selector, weight) in earlier.iter().filter(|_| !was_drained) {
-        remedy += &format!("; hearth lvs weight {} {weight}", quote_argument(&selector.to_string()));
+        remedy += &format!("; hearth lvs weight {} {weight}", quote_argument(selector.to_string()));
     }
     match result {
         Ok(status) if status.success() => {}

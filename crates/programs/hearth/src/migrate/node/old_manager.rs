@@ -142,9 +142,9 @@ pub(super) fn start_old_manager(from: OldManager) -> anyhow::Result<()> {
         return start();
     }
 
-    // keepalived removes its addresses when it starts, unless it is their address owner (priority 255). It is therefore
-    // started with a temporary configuration that has this priority. The file is bind-mounted over keepalived.conf, so
-    // that it cannot survive a power loss.
+    // keepalived removes its addresses when it starts, and adds them again at once only if it is their address owner
+    // (priority 255). It is therefore started with a temporary configuration that has this priority. The file is
+    // bind-mounted over keepalived.conf, so that it cannot survive a power loss.
     let path = files::read_progress()?.context("no migration has begun here")?.keepalived_conf;
     let (conf, unit) = (path.to_string_lossy(), from.units()[0]);
     let _ = system::run_program(&["umount", &conf]);
@@ -160,7 +160,7 @@ pub(super) fn start_old_manager(from: OldManager) -> anyhow::Result<()> {
 
         files::write_file(Path::new(UNDO_CONF_PATH), &text, 0o600)?;
         system::run_program(&["mount", "--bind", UNDO_CONF_PATH, &conf])?;
-        let started = start().map(|()| await_master(unit));
+        let started = handover::bridge_addresses(&files::read_local_config()?, || start().map(|()| await_master(unit)));
         system::run_program(&["umount", &conf])?;
         files::remove_if_exists(Path::new(UNDO_CONF_PATH))?;
         started?;
