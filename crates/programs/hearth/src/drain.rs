@@ -111,7 +111,7 @@ fn commit_weights(
     if selector.port.is_none() {
         for port in query_weights(socket, &selector.to_string())?.into_keys().filter(|it| it.port.is_some()) {
             // The daemon delivers the weight too, but possibly after this command has ended. A director refuses a port
-            // that it no longer has.
+            // that is not in its file, which is harmless.
             let _ = set_local_weight(run_dir(socket), &port.to_string(), weight_of(&port));
             selectors.insert(port);
         }
