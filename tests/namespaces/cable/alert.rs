@@ -26,7 +26,8 @@ fn recorded_alerts(testbed: &Testbed, host: &str) -> Vec<String> {
 #[ignore = "needs root: ./run test"]
 fn owner_loss_is_alerted_once_and_a_hanging_script_does_not_delay_the_takeover() {
     measure_fault("50 power off, with an alert that hangs", DEADTIME + ms(100), || {
-        let mut files = ConfigFiles { haresources: "a 10.77.0.50/24/eth0\n".into(), ..ConfigFiles::default() };
+        let mut files =
+            ConfigFiles { haresources: "a name::shop 10.77.0.50/24/eth0\n".into(), ..ConfigFiles::default() };
         files.ha_cf.push_str(ALERT_CONFIG);
         files.scripts = vec![("scribe".into(), RECORDING_SCRIPT.into()), ("hangs".into(), HANGING_SCRIPT.into())];
         let mut testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
@@ -62,6 +63,7 @@ fn owner_loss_is_alerted_once_and_a_hanging_script_does_not_delay_the_takeover()
             "CRM_alert_desc=ok",
             "CRM_alert_target_rc=0",
             "HEARTH_alert_again=no",
+            "HEARTH_alert_group=shop",
         ];
         for (text, lines) in [(&lost, &lost_lines[..]), (&takeover, &takeover_lines[..])] {
             let missing = lines.iter().find(|line| !text.lines().any(|recorded| recorded == **line));

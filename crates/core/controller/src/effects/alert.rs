@@ -150,6 +150,18 @@ impl Alert {
         }
     }
 
+    /// Returns the group that the alert is about, if any.
+    pub fn group(&self) -> Option<&GroupId> {
+        use Condition::{FilesDiffer, GroupDown, Unreachable};
+        match &self.kind {
+            AlertKind::Takeover { group }
+            | AlertKind::Condition { condition: GroupDown(group) | Unreachable(group) | FilesDiffer(group), .. } => {
+                Some(group)
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the key of the series that this alert belongs to. The rate limit applies to each series, and keeps only
     /// its newest alert.
     pub(crate) fn series_key(&self) -> String {

@@ -239,7 +239,8 @@ async fn alert_scripts_report_the_event() {
         let variables = [
             ("CRM_alert_kind", "resource"),
             ("CRM_alert_recipient", recipient),
-            ("CRM_alert_rsc", "web\n"),
+            ("CRM_alert_rsc", "192.0.2.1"),
+            ("HEARTH_alert_group", "web\n"),
             ("HEARTH_alert_name", "takeover"),
             ("HEARTH_alert_text", "web\r\n\u{1b}[32mruns\u{1b}[0m on b.\0"),
             ("HEARTH_alert_left_out", "3"),

@@ -284,7 +284,7 @@ impl MainThread {
                 devices::start_fence_command(&self.config.cluster, &device, command, fence_state, self.to_loop.clone());
             }
             Output::Alert { id, alert, program, recipient, timeout } => {
-                self.alerts.queue_alert(id, &alert, (program, recipient), timeout);
+                self.alerts.queue_alert(id, &alert, &self.config, (program, recipient), timeout);
             }
             Output::InstallVersion { version, base } => self.deploy.install_version(version, base),
             Output::Replicate { resource, duty } => self.replication.set_duty(&resource, *duty),

@@ -7,6 +7,7 @@ use crate::messages::LoopSender;
 use crate::os::clock;
 use crate::secrets;
 use hearth_agents::{alert, script::Scripts};
+use hearth_config::Config;
 use hearth_controller::{Alert, Input};
 use hearth_types::AlertId;
 use std::collections::BTreeMap;
@@ -62,8 +63,15 @@ impl AlertDispatcher {
 
     /// Queues an alert for one destination. The result is always reported as `Input::AlertFinished`. Needs the tokio
     /// runtime.
-    pub(crate) fn queue_alert(&mut self, id: AlertId, alert: &Alert, destination: AlertDestination, timeout: Duration) {
-        let environment = self.script_environment(alert, destination.1.as_deref());
+    pub(crate) fn queue_alert(
+        &mut self,
+        id: AlertId,
+        alert: &Alert,
+        config: &Config,
+        destination: AlertDestination,
+        timeout: Duration,
+    ) {
+        let environment = self.script_environment(alert, config, destination.1.as_deref());
         let job = AlertJob { id, environment, timeout, queued_at: Instant::now() };
 
         // Reap the workers of destinations that were removed from ha.cf.
@@ -99,7 +107,7 @@ impl AlertDispatcher {
     }
 
     /// Returns the complete environment of an alert script, which inherits no variables from the daemon.
-    fn script_environment(&self, alert: &Alert, recipient: Option<&str>) -> Vec<(OsString, OsString)> {
+    fn script_environment(&self, alert: &Alert, config: &Config, recipient: Option<&str>) -> Vec<(OsString, OsString)> {
         let mut variables = self.base_environment.clone();
         let wall_us = clock::wall_us(alert.at);
         let extra = [
@@ -112,7 +120,8 @@ impl AlertDispatcher {
 
         // Mask secrets only in the alert's own variables. The recipient stays unmasked, because it may be the URL of a
         // webhook that the script must call.
-        let masked = alert.environment().into_iter().map(|(name, value)| (name, secrets::mask(&value)));
+        let group = alert.group().map(|group| ("HEARTH_alert_group", config.group_label(group).to_owned()));
+        let masked = alert.environment().into_iter().chain(group).map(|(name, value)| (name, secrets::mask(&value)));
         variables.extend(masked.chain(extra).map(|(name, value)| (name.to_owned(), value.into())));
         variables.into_iter().map(|(name, value)| (name.into(), value)).collect()
     }
