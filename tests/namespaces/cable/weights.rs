@@ -67,6 +67,17 @@ fn a_drain_applies_to_every_director_even_if_it_was_down() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_restarted_daemon_replaces_only_a_director_with_an_outdated_program() {
+    replace_outdated_director(false);
+}
+
+/// Harm: the probe of the load balancer fails after an upgrade, and no director checks the real servers.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn an_outdated_director_that_hangs_is_replaced() {
+    replace_outdated_director(true);
+}
+
+fn replace_outdated_director(is_hung: bool) {
     let testbed = start_pair();
     testbed.run_command("a", &["lvs", "weight", "192.0.2.12:80", "0"]);
     let (lab, timeout) = (&testbed.cluster.lab, Duration::from_secs(20));
@@ -86,6 +97,9 @@ fn a_restarted_daemon_replaces_only_a_director_with_an_outdated_program() {
     let command = Vec::from_iter(["/mnt/outdated"].into_iter().chain(first.command.split_whitespace().skip(1)));
     host.spawn_detached(&command, &[], &lab.host_dir("b").join("log/outdated.log")).unwrap();
     expect_drained(&testbed, "b", &["192.0.2.12:80"]);
+    if is_hung {
+        host.signal(&director("b").unwrap(), Signal::SIGSTOP).unwrap();
+    }
 
     let current = director("a").unwrap();
     for node in ["a", "b"] {

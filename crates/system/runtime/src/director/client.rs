@@ -24,7 +24,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a director may take to reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long an outdated director may take to exit.
+/// How long an outdated director may take to exit after each signal.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -95,12 +95,14 @@ impl DirectorBackend {
 
     /// Ends a running director whose program an upgrade has replaced. Its virtual servers stay in the kernel.
     fn end_outdated_director(&self, run_files: &RunFiles) {
-        let stream = UnixStream::connect(run_files.socket()).ok();
-        let Some(peer) = stream.and_then(|stream| getsockopt(&stream, PeerCredentials).ok()) else { return };
+        let Some(pid) = find_director_process(run_files) else { return };
         // The link ends in " (deleted)" after an upgrade, and cannot be read once the process has exited.
-        let is_outdated = || std::fs::read_link(format!("/proc/{}/exe", peer.pid())).is_ok_and(|it| it != self.program);
-        if is_outdated() && kill(Pid::from_raw(peer.pid()), Signal::SIGTERM).is_ok() {
-            tracing::info!("{}: replacing its director, which is running an outdated program", run_files.name());
+        let is_outdated = || std::fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|it| it != self.program);
+        for signal in [Signal::SIGTERM, Signal::SIGKILL] {
+            if !is_outdated() || kill(Pid::from_raw(pid), signal).is_err() {
+                return;
+            }
+            tracing::info!("{}: sent {signal} to its director, which is running an outdated program", run_files.name());
             let deadline = Instant::now() + EXIT_TIMEOUT;
             while is_outdated() && Instant::now() < deadline {
                 std::thread::sleep(CONNECT_RETRY_INTERVAL);
@@ -178,6 +180,17 @@ impl BalanceOps for DirectorBackend {
             work.await.unwrap_or(OpOutcome::Cancelled)
         })
     }
+}
+
+/// Returns the process that is listening on a director's socket, unless it is in another PID namespace.
+fn find_director_process(run_files: &RunFiles) -> Option<i32> {
+    let peer = getsockopt(&UnixStream::connect(run_files.socket()).ok()?, PeerCredentials).ok()?;
+    Some(peer.pid()).filter(|pid| *pid > 0)
+}
+
+/// Returns the process ids of the running directors of this node.
+pub fn director_processes(run: &Path) -> Vec<i32> {
+    RunFiles::list_all(run).iter().filter_map(find_director_process).collect()
 }
 
 /// Parses the interface and id of a sync daemon from resource arguments, as in `LVSSyncDaemonSwap::master::eth1::7`.

@@ -18,7 +18,7 @@ mod socket;
 mod weights;
 
 use client::DirectorBackend;
-pub use client::{director_views, query_all};
+pub use client::{director_processes, director_views, query_all};
 pub use files::{
     DIRECTOR_AGENTS, DirectorConfig, DirectorFile, configured_directors, director_file_name, group_warnings,
     is_built_in, read_director_config,

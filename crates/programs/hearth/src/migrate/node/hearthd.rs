@@ -7,9 +7,8 @@ use anyhow::Context;
 use hearth_api::{Reply, Request, Status};
 use hearth_config::Config;
 use hearth_runtime::Directories;
-use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+use hearth_runtime::director::director_processes;
 use std::collections::BTreeMap;
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -117,7 +116,7 @@ pub(super) fn kill_and_keep_resources(socket: &Path, config: &Config) -> anyhow:
     let is_serving = daemon.is_some() && daemon_status(socket)?.nodes.iter().any(|node| node.local && node.online);
     system::signal_processes(daemon.as_slice(), nix::sys::signal::SIGKILL);
     // The directors outlive the daemon, and would keep changing the virtual servers.
-    system::signal_processes(&director_processes(), nix::sys::signal::SIGKILL);
+    system::signal_processes(&director_processes(Path::new(RUN_DIR)), nix::sys::signal::SIGKILL);
 
     let network = system::network_snapshot()?;
     let addresses = config.resources.resources().filter_map(|(_, spec)| spec.address());
@@ -143,14 +142,6 @@ pub(super) fn kill_and_keep_resources(socket: &Path, config: &Config) -> anyhow:
     });
     removed?;
     clean_up_state()
-}
-
-/// Returns the processes that are listening on the sockets of the directors.
-fn director_processes() -> Vec<i32> {
-    let entries = std::fs::read_dir(Path::new(RUN_DIR).join("director")).into_iter().flatten().filter_map(Result::ok);
-    let streams = entries.filter_map(|entry| UnixStream::connect(entry.path()).ok());
-    let peers = streams.filter_map(|stream| getsockopt(&stream, PeerCredentials).ok());
-    peers.map(|peer| peer.pid()).filter(|pid| *pid > 0).collect()
 }
 
 /// Moves the daemon's state to a backup, so that a later migration adopts the resources again. Also removes Hearth's
