@@ -13,17 +13,9 @@ pub(crate) const HUNG_SCRIPT: &str = "a script's start, or its stop after a faul
 
 /// Returns one line for each script without a `status` action, and for each name that is not a script or is ambiguous.
 pub(super) fn describe_scripts(directory: &Path, config: &Config, system: &impl Environment) -> Vec<String> {
-    let scripts = config.resources.resources().filter(|(_, spec)| matches!(spec.kind, ResourceKind::Script));
-    let external = Vec::from_iter(scripts.map(|(_, spec)| spec).filter(|spec| !is_built_in(directory, spec)));
     let argument_counts: BTreeMap<&str, usize> =
-        external.iter().map(|spec| (spec.agent.as_str(), spec.args.len())).collect();
+        external_scripts(directory, config).map(|spec| (spec.agent.as_str(), spec.args.len())).collect();
     let ambiguous = describe_ambiguous_names(&argument_counts.keys().copied().collect(), system);
-
-    let lacks_timeout = |spec: &&&ResourceSpec| {
-        [OpAction::Start, OpAction::Stop].iter().any(|it| !config.configured_timeouts.contains(&(spec.id.clone(), *it)))
-    };
-    let without_timeout = BTreeSet::from_iter(external.iter().filter(lacks_timeout).map(|spec| spec.agent.as_str()));
-    let may_be_killed = without_timeout.into_iter().any(|name| find_plain_script(name, system).is_some());
 
     let without_status = argument_counts.into_iter().filter_map(|(name, argument_count)| {
         let (class, path) = find_plain_script(name, system)?;
@@ -32,7 +24,24 @@ pub(super) fn describe_scripts(directory: &Path, config: &Config, system: &impl 
             format!("{path} has no `status` action that checks the service, so a crash may go unnoticed, and a copy that Hearth has not started keeps running [no-status]. Add one that prints `running` or `stopped`")
         })
     });
-    without_status.chain(ambiguous).chain(may_be_killed.then(|| HUNG_SCRIPT.to_owned())).collect()
+    without_status
+        .chain(ambiguous)
+        .chain(may_kill_script(directory, config, system).then(|| HUNG_SCRIPT.to_owned()))
+        .collect()
+}
+
+/// Returns true if [`HUNG_SCRIPT`] applies, because a script has no configured timeout for its start or its stop.
+pub(crate) fn may_kill_script(directory: &Path, config: &Config, system: &impl Environment) -> bool {
+    let lacks_timeout = |spec: &&ResourceSpec| {
+        [OpAction::Start, OpAction::Stop].iter().any(|it| !config.configured_timeouts.contains(&(spec.id.clone(), *it)))
+    };
+    let names = BTreeSet::from_iter(external_scripts(directory, config).filter(lacks_timeout).map(|spec| &spec.agent));
+    names.into_iter().any(|name| find_plain_script(name, system).is_some())
+}
+
+fn external_scripts<'a>(directory: &Path, config: &'a Config) -> impl Iterator<Item = &'a ResourceSpec> {
+    let specs = config.resources.resources().map(|(_, spec)| spec);
+    specs.filter(|spec| matches!(spec.kind, ResourceKind::Script) && !is_built_in(directory, spec))
 }
 
 /// Returns the class and the path of a script. An OCF agent and a unit bring their own monitor and timeouts.

@@ -226,7 +226,9 @@ fn describe_script_changes(
         cl_status, hb_standby and hb_takeover will act on Hearth, and a start or stop of the service heartbeat \
         will start or stop hearthd.\n"
         .to_owned();
-    let _ = writeln!(text, "  Unlike under Heartbeat, {}.", crate::check::scripts::HUNG_SCRIPT);
+    if inspection.may_kill_script {
+        let _ = writeln!(text, "  Unlike under Heartbeat, {}.", crate::check::scripts::HUNG_SCRIPT);
+    }
     if inspection.loses_labels {
         text.push_str(
             "  An address loses its label, such as eth0:0, when it next starts, and `ifconfig` then does not show it. To keep \

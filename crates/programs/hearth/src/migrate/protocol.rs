@@ -109,6 +109,8 @@ pub(super) struct ConfigSummary {
     pub(super) mirrored_digest: Option<u64>,
     /// True if Heartbeat gives a label to an address that hearthd adds without one.
     pub(super) loses_labels: bool,
+    /// True if a script would be killed for hanging, where Heartbeat waits for it.
+    pub(super) may_kill_script: bool,
     /// A description of the groups that would wait after a node failure because of their data.
     pub(super) data_wait: Option<String>,
 }

@@ -9,6 +9,7 @@ use crate::migrate::protocol::{ConfigSummary, GroupSummary, MigrationProgress, M
 use anyhow::bail;
 use hearth_config::HeartbeatPath;
 use hearth_import::OutputFile;
+use hearth_runtime::files::LocalEnvironment;
 use hearth_types::GroupSpec;
 use std::path::Path;
 
@@ -37,6 +38,7 @@ pub(super) fn summarize_config(new_files: &[OutputFile]) -> anyhow::Result<Confi
         _ => None,
     };
 
+    let directory = Path::new(CONFIG_DIR);
     Ok(ConfigSummary {
         nodes: config.cluster.nodes.iter().map(ToString::to_string).collect(),
         deadtime: config.cluster.timing.deadtime,
@@ -47,6 +49,7 @@ pub(super) fn summarize_config(new_files: &[OutputFile]) -> anyhow::Result<Confi
         settings_digest: hearth_config::config_digests(&config).0,
         mirrored_digest: hearth_config::mirrored_digest(&config.cluster),
         loses_labels: !labels::interfaces_losing_labels(&config, &system::network_snapshot()?).is_empty(),
+        may_kill_script: crate::check::scripts::may_kill_script(directory, &config, &LocalEnvironment::new(directory)),
         data_wait: crate::check::differences::describe_data_wait(&config),
     })
 }
