@@ -72,9 +72,13 @@ scene_keepalived() {
     fails_over_and_returns $FIRST
     within 30 "the address has returned" is_spread
     runs_only hearthd keepalived || fail "keepalived has started at boot"
+    # This start takes longer than the lifetime of the copies that accept the clients' packets meanwhile.
+    put web1 /etc/systemd/system/keepalived.service.d/slow.conf <<<$'[Service]\nExecStartPre=sh -c "sleep 12; ip -o address show lo >/run/copies"'
     begin_pings $FIRST $SECOND
     desk migrate --undo --yes web1 web2
     end_pings "the undo" 600
+    on web1 grep -qF " $FIRST/32 " /run/copies || fail "the copy on lo has expired before keepalived started"
+    [[ $(on web1 ip -o address show lo) != *" $FIRST/"* ]] || fail "the copy on lo has outlasted the undo"
     runs_only keepalived hearthd || fail "hearthd is still running"
     on web1 touch /run/sick
     require_one_owner "the migration and its undo"

@@ -60,7 +60,7 @@ pub use fencing::watchdog::refusal_reason as watchdog_refusal;
 pub use hearth_agents::http;
 pub use hearth_agents::process::reset_to_service_defaults;
 pub use hearth_agents::script::{ActionSupport, CallingConvention, ScriptSource};
-pub use hearth_net::{Gate, GateError, GateMode, NetworkSnapshot, TrafficBlock, looks_like_virtual_ip};
+pub use hearth_net::{Gate, GateError, GateMode, NetworkSnapshot, ScopedIp, TrafficBlock, looks_like_virtual_ip};
 pub use os::clock;
 pub use os::random::{random_bytes, random_json_id};
 pub use os::realtime::raise_startup_priority;

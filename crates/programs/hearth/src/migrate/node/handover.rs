@@ -8,9 +8,7 @@ use hearth_config::{Config, Environment};
 use hearth_runtime::NetworkSnapshot;
 use hearth_runtime::files::LocalEnvironment;
 use hearth_types::{GroupSpec, ResourceSpec};
-use std::net::IpAddr;
 use std::path::Path;
-use std::time::Duration;
 
 /// The directory in which `IProute` and `IPrule` record which resources need an object.
 const CLAIMS_DIR: &str = "/run/resource-agents/hearth-claims";
@@ -60,31 +58,6 @@ pub(super) fn pass_to_keepalived(config: &Config) -> anyhow::Result<()> {
     files::ignore_missing(Path::new(CLAIMS_DIR), std::fs::remove_dir_all(CLAIMS_DIR))
 }
 
-/// Runs `start`, in which keepalived removes the addresses of this node and adds them again. Copies on the loopback
-/// interface accept the clients' packets meanwhile. They expire if this process dies.
-pub(super) fn bridge_addresses(config: &Config, start: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let is_present =
-        |network: &NetworkSnapshot, ip: IpAddr| network.find_address(ip).any(|(_, link)| !link.is_loopback());
-    let change_copy = |action: &str, ip: IpAddr, lifetimes: &[&str]| {
-        system::run_program(&[&["ip", "address", action, &ip.to_string(), "dev", "lo"], lifetimes].concat()).is_ok()
-    };
-
-    let network = system::network_snapshot()?;
-    let mut copies = Vec::from_iter(config.resources.resources().filter_map(|(_, spec)| Some(spec.address()?.ip)));
-    // A real server already has the address there, and keeps it.
-    copies
-        .retain(|ip| is_present(&network, *ip) && change_copy("add", *ip, &["valid_lft", "10", "preferred_lft", "0"]));
-
-    let started = start().inspect(|()| {
-        let are_back = |network: NetworkSnapshot| copies.iter().all(|ip| is_present(&network, *ip));
-        system::wait_until(Duration::from_secs(2), || system::network_snapshot().is_ok_and(are_back));
-    });
-    for ip in copies {
-        change_copy("delete", ip, &[]);
-    }
-    started
-}
-
 /// Records that a running `IProute` or `IPrule` resource needs its object. Otherwise hearthd would find the object for
 /// another group that has it too, and remove it.
 fn claim_object(resource: &ResourceSpec) {
@@ -108,7 +81,7 @@ pub(super) fn release_group(config: &Config, group: &GroupSpec) {
 /// Returns true if this node has an address of the group.
 pub(super) fn is_held(group: &GroupSpec, network: &NetworkSnapshot) -> bool {
     let mut addresses = group.resources.iter().filter_map(ResourceSpec::address);
-    addresses.any(|spec| network.find_address(spec).any(|(_, link)| !link.is_loopback()))
+    addresses.any(|spec| system::holds_address(network, spec))
 }
 
 /// Changes the marks in the groups that this node holds. Returns the other groups, whose objects are removed:

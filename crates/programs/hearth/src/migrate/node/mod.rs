@@ -8,6 +8,7 @@ mod heartbeat_tools;
 mod hearthd;
 mod install;
 mod labels;
+mod loopback;
 mod old_manager;
 mod owners;
 mod packages;

@@ -151,7 +151,7 @@ pub(super) fn start_old_manager(from: OldManager) -> anyhow::Result<()> {
     if !system::is_unit_active(unit) {
         let (node, config) = (read_keepalived_conf()?, files::read_local_config()?);
         let network = system::network_snapshot()?;
-        let is_held = |address| network.find_address(address).any(|(_, link)| !link.is_loopback());
+        let is_held = |address| system::holds_address(&network, address);
         let mut addresses = node.addresses();
         addresses.retain(|_, instance_addresses| instance_addresses.iter().copied().any(is_held));
 
@@ -160,7 +160,7 @@ pub(super) fn start_old_manager(from: OldManager) -> anyhow::Result<()> {
 
         files::write_file(Path::new(UNDO_CONF_PATH), &text, 0o600)?;
         system::run_program(&["mount", "--bind", UNDO_CONF_PATH, &conf])?;
-        let started = handover::bridge_addresses(&config, || start().map(|()| await_master(unit)));
+        let started = super::loopback::bridge_addresses(&config, || start().map(|()| await_master(unit)));
         system::run_program(&["umount", &conf])?;
         files::remove_if_exists(Path::new(UNDO_CONF_PATH))?;
         started?;

@@ -1,7 +1,7 @@
 //! The helper's access to its host: programs, systemd, addresses and UDP ports.
 
 use anyhow::{Context, anyhow};
-use hearth_runtime::NetworkSnapshot;
+use hearth_runtime::{NetworkSnapshot, ScopedIp};
 use nix::sys::signal::Signal;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -55,6 +55,11 @@ pub(super) fn main_process(unit: &str) -> anyhow::Result<Option<i32>> {
 
 pub(super) fn network_snapshot() -> anyhow::Result<NetworkSnapshot> {
     NetworkSnapshot::read().context("the addresses cannot be listed")
+}
+
+/// Returns true if this node has the address. The loopback interface does not count, because real servers have it there.
+pub(super) fn holds_address(network: &NetworkSnapshot, address: impl Into<ScopedIp>) -> bool {
+    network.find_address(address).any(|(_, link)| !link.is_loopback())
 }
 
 pub(super) fn host_name() -> String {
