@@ -37,6 +37,7 @@ mod prompts;
 mod remote;
 mod replay;
 mod report;
+mod roll;
 mod simulate;
 mod site;
 mod suggestions;

@@ -23,6 +23,8 @@ const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node may take to count connections. It exceeds the time after which the daemon gives up on a peer.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a count may take at the end of the operator's time limit.
+const MIN_COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Sets the weight of a real server in every director of the cluster. `None` restores the configured weight.
 pub(crate) fn set_weight(socket: &Path, server: &str, weight: Option<u16>) -> Result<Exit, CliError> {
@@ -154,7 +156,8 @@ pub(crate) fn drain_real_server(socket: &Path, server: &str, timeout: Option<Dur
 pub(crate) fn wait_until_idle(socket: &Path, server: &str, timeout: Option<Duration>) -> Result<Exit, CliError> {
     let started = Instant::now();
     loop {
-        let problem = match count_connections(socket, server)? {
+        let remaining = timeout.map_or(COUNT_TIMEOUT, |timeout| timeout.saturating_sub(started.elapsed()));
+        let problem = match count_connections(socket, server, remaining.clamp(MIN_COUNT_TIMEOUT, COUNT_TIMEOUT))? {
             Some(0) => {
                 write_stdout(&format!("{server} has no connections left.\n"))?;
                 return Ok(Exit::Success);
@@ -173,7 +176,7 @@ pub(crate) fn wait_until_idle(socket: &Path, server: &str, timeout: Option<Durat
 }
 
 /// Returns the number of connections that the active directors forward to `server`, or `None` if one still sends new ones.
-fn count_connections(socket: &Path, server: &str) -> Result<Option<u64>, CliError> {
+fn count_connections(socket: &Path, server: &str, timeout: Duration) -> Result<Option<u64>, CliError> {
     let status = query_status(socket, RESPONSE_TIMEOUT)?;
     let is_director = |agent: &str| agent.rsplit(':').next().is_some_and(|name| DIRECTOR_AGENTS.contains(&name));
     let balancers = status.resources.iter().filter(|resource| is_director(&resource.agent));
@@ -182,13 +185,15 @@ fn count_connections(socket: &Path, server: &str) -> Result<Option<u64>, CliErro
 
     let mut counts = Vec::new();
     for node in nodes {
-        let reason = match run_on_node(socket, node, FileOperation::CountConnections(server.into()), COUNT_TIMEOUT)? {
-            Ok(FileResult::Connections(count)) => {
+        let reason = match run_on_node(socket, node, FileOperation::CountConnections(server.into()), timeout) {
+            Ok(Ok(FileResult::Connections(count))) => {
                 counts.push(count);
                 continue;
             }
-            Ok(_) => "its response is invalid".to_owned(),
-            Err(reason) => reason,
+            Ok(Ok(_)) => "its response is invalid".to_owned(),
+            Ok(Err(reason)) => reason,
+            Err(error) if error.is_timeout => format!("it has not responded within {} s", timeout.as_secs()),
+            Err(error) => return Err(error),
         };
         let help = if *node == status.local { "see `hearth lvs`".into() } else { format!("run the command on {node}") };
         return Err(CliError::new(Exit::Error, format!("cannot count the connections on {node}: {reason}")).help(help));

@@ -82,6 +82,7 @@ fn roll_server(socket: &Path, server: &str, options: &RollOptions) -> Result<(),
             .help("the command was not run on it; restore the other real servers first"));
     }
 
+    // A director can have drained the server without a weight in the cluster state.
     let was_drained = is_drained(&directors, server);
     let earlier = query_weights(socket, server)?;
     let restore_weight = || if was_drained { Ok(()) } else { restore_weights(socket, server, &earlier) };
