@@ -81,7 +81,7 @@ def scene_pair(network: Network, manual: Manual) -> None:
     network.forget_responses()
     fail_over(network, "web1", "web2")
     network.play(manual.guide, "Prove the failover", 2)
-    expect_mail(network, "node-lost", "takeover")
+    expect_mail(network, "node-lost", "takeover shop")
     network["web1"].power_on()
     network.play(manual.guide, "Prove the failover", 3)
     network.expect_served("the move back", "web2", "web1")
@@ -95,6 +95,16 @@ def scene_pair(network: Network, manual: Manual) -> None:
     network.expect_healthy(*BOTH)
     network.type("web1", "ip route add blackhole 10.77.0.1")
     network.expect_served("web1 loses the router", "web1", "web2")
+
+    network.type("web1", "ip route del blackhole 10.77.0.1; hearth clear")
+    network.expect_healthy(*BOTH)
+    network.type("web2", "echo nonsense >>/etc/nginx/nginx.conf; systemctl kill --signal=KILL nginx")
+    network.expect_served("nginx cannot start again", "web2", "web1")
+    for name in BOTH:
+        expect(
+            f"{name} reports the failover",
+            lambda name=name: "from web2 to web1" in (network[name].status().get("last_failover") or ""),
+        )
 
 
 def scene_tests(network: Network, manual: Manual) -> None:

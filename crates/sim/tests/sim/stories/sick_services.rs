@@ -57,6 +57,7 @@ fn one_restart_that_does_not_help_moves_the_group_until_the_failure_is_cleared()
         let status = cluster.status(B);
         assert!(status.groups[0].reason.contains("a still failed its check after a restart"), "{:?}", status.groups[0]);
         assert_eq!(alerts(&cluster, "takeover").len(), 1);
+        assert_eq!(status.undated_failover.as_ref().map(|it| it.from.as_str()), Some("a"), "{:?}", status.moves);
         assert!(status.protection.contains("might not survive"), "{}", status.protection);
 
         cluster.set_agent_fault(A, "page", None);
