@@ -49,6 +49,24 @@ fails_over_and_returns() {
     within 60 "web1 has rejoined" is_well web1
 }
 
+# before_start UNIT COMMAND: makes each start of the unit on web1 run the command first.
+before_start() {
+    put web1 "/etc/systemd/system/$1.service.d/before.conf" <<<$'[Service]\n'"ExecStartPre=sh -c '$2'"
+}
+
+# undo_with_late_start UNIT SECONDS: the old manager starts so late on web1 that web2 has taken over by then.
+undo_with_late_start() {
+    desk migrate --yes web1 web2
+    watch_owners $FIRST $SECOND
+    before_start "$1" "sleep $2"
+    ! desk migrate --undo --yes web1 web2 >"$LAB/out" 2>&1 || fail "the late start was not noticed"
+    grep 'has not started in time, so this node has released its resources' "$LAB/out"
+    within 60 "web2 has taken over" is_all_on web2 web1
+    require_one_owner "an undo with a late start"
+    within 60 "the start has ended" runs_only "$1" hearthd
+    desk migrate --undo --yes web1 web2
+}
+
 scene_keepalived() {
     start_keepalived "$@"
     watch_owners $FIRST $SECOND
@@ -72,17 +90,24 @@ scene_keepalived() {
     fails_over_and_returns $FIRST
     within 30 "the address has returned" is_spread
     runs_only hearthd keepalived || fail "keepalived has started at boot"
-    # This start takes longer than the lifetime of the copies that accept the clients' packets meanwhile.
-    put web1 /etc/systemd/system/keepalived.service.d/slow.conf <<<$'[Service]\nExecStartPre=sh -c "sleep 12; ip -o address show lo >/run/copies"'
+    before_start keepalived "ip -o address show lo >/run/copies"
     begin_pings $FIRST $SECOND
     desk migrate --undo --yes web1 web2
     end_pings "the undo" 600
-    on web1 grep -qF " $FIRST/32 " /run/copies || fail "the copy on lo has expired before keepalived started"
+    on web1 grep -qF " $FIRST/32 " /run/copies || fail "lo had no copy of the address when keepalived started"
     [[ $(on web1 ip -o address show lo) != *" $FIRST/"* ]] || fail "the copy on lo has outlasted the undo"
     runs_only keepalived hearthd || fail "hearthd is still running"
     on web1 touch /run/sick
     require_one_owner "the migration and its undo"
     within 15 "keepalived follows its own file again" only_on web2 web1 $FIRST
+}
+
+scene_keepalived_late() {
+    start_keepalived "$@"
+    undo_with_late_start keepalived 10
+    within 15 "the address has returned" is_spread
+    on web1 touch /run/sick
+    within 15 "keepalived follows its own file" only_on web2 web1 $FIRST
 }
 
 # The owner of the first address is not its preferred node.
@@ -168,6 +193,14 @@ SCRIPT
     done
     within 90 "Heartbeat has started both groups" is_spread
     within 30 "Heartbeat has started the service" on web1 test -e /run/hello
+}
+
+scene_heartbeat_late() {
+    hosts "$@" web1 web2
+    start_heartbeat
+    undo_with_late_start heartbeat 25
+    within 30 "web2 runs the service" on web2 test -e /run/hello
+    on web1 test ! -e /run/hello || fail "the service is running twice"
 }
 
 scene_heartbeat() {

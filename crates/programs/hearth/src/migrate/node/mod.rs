@@ -33,6 +33,8 @@ use std::time::{Duration, Instant};
 /// The time that a new helper waits for the migration lock. The helper of an interrupted command may still hold the
 /// lock while it finishes its fallback action.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long the old manager may take to start if no other node will take over meanwhile.
+const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The action that the helper takes if the next step does not arrive in time.
 enum Fallback {
@@ -181,6 +183,21 @@ impl MigrationHelper<'_> {
         Ok(())
     }
 
+    /// Starts the old manager. A start that is too slow fails, so that the fallback releases the resources in time.
+    fn start_old_manager(&mut self) -> anyhow::Result<()> {
+        install::restore_heartbeat_keys()?;
+        let armed_until = self.pending_fallback.as_ref().map(|(deadline, _)| *deadline);
+        let (config, from) = self.config_and_manager()?;
+        // A peer that has just started takes over after `initdead`. Pacemaker does not, because it is in maintenance.
+        let deadline = match armed_until.filter(|_| *from != OldManager::Pacemaker) {
+            Some(at) => at + config.cluster.timing.initdead / 2,
+            None => Instant::now() + START_TIMEOUT,
+        };
+        old_manager::start_old_manager(*from, deadline)?;
+        self.pending_fallback = None;
+        Ok(())
+    }
+
     fn handle(&mut self, request: HelperRequest) -> anyhow::Result<HelperResponse> {
         match request {
             HelperRequest::Survey => {
@@ -270,11 +287,7 @@ impl MigrationHelper<'_> {
                 // A daemon that is already running manages its node's resources itself.
                 self.pending_fallback = (!old_manager::is_running(*from)).then_some((deadline, Fallback::Release));
             }
-            HelperRequest::StartOld => {
-                install::restore_heartbeat_keys()?;
-                old_manager::start_old_manager(self.config_and_manager()?.1)?;
-                self.pending_fallback = None;
-            }
+            HelperRequest::StartOld => self.start_old_manager()?,
             HelperRequest::Restore => install::remove_migration_files()?,
         }
         Ok(HelperResponse::Done)

@@ -1,14 +1,14 @@
 //! Stops and starts keepalived, Heartbeat and Pacemaker without disturbing their resources.
 
 use super::files::{KEEP_CHILDREN_DROP_IN, NEVER_START_DROP_IN};
-use super::{agent_state, files, handover, stand_in, system};
+use super::{agent_state, files, handover, loopback, stand_in, system};
 use crate::migrate::protocol::OldManager;
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use hearth_config::Config;
 use hearth_import::{LocalFiles, Statement, keepalived};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The maximum time for all nodes to join Pacemaker.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
@@ -133,11 +133,20 @@ fn have_all_nodes_joined(nodes: usize) -> bool {
 }
 
 /// Starts the old manager again in such a way that it keeps the resources that are running on this node.
-pub(super) fn start_old_manager(from: OldManager) -> anyhow::Result<()> {
+///
+/// Fails if the manager is not running at `deadline`. systemd then continues with the start.
+pub(super) fn start_old_manager(from: OldManager, deadline: Instant) -> anyhow::Result<()> {
     from.units().iter().try_for_each(|unit| files::remove_if_exists(&files::drop_in_path(unit)))?;
     stand_in::remove_unit()?;
-    system::run_program(&["systemctl", "daemon-reload"])?;
-    let start = || system::run_program(&[&["systemctl", "start"], from.units()].concat()).map(drop);
+    let too_slow = || anyhow!("{from} has not started in time");
+    let systemctl = |arguments: &[&str]| {
+        // The limit 0 would mean no limit.
+        let seconds = format!("{:.3}", deadline.saturating_duration_since(Instant::now()).as_secs_f64() + 0.001);
+        let result = system::run_program(&[&["timeout", &seconds, "systemctl"], arguments].concat());
+        result.map(drop).map_err(|error| if Instant::now() < deadline { error } else { too_slow() })
+    };
+    systemctl(&["daemon-reload"])?;
+    let start = || systemctl(&[&["start"], from.units()].concat());
     if from != OldManager::Keepalived {
         return start();
     }
@@ -160,21 +169,25 @@ pub(super) fn start_old_manager(from: OldManager) -> anyhow::Result<()> {
 
         files::write_file(Path::new(UNDO_CONF_PATH), &text, 0o600)?;
         system::run_program(&["mount", "--bind", UNDO_CONF_PATH, &conf])?;
-        let started = super::loopback::bridge_addresses(&config, || start().map(|()| await_master(unit)));
+        let started = loopback::bridge_addresses(&config, deadline, || {
+            start().and_then(|()| await_master(unit, deadline).then_some(()).ok_or_else(too_slow))
+        });
         system::run_program(&["umount", &conf])?;
         files::remove_if_exists(Path::new(UNDO_CONF_PATH))?;
-        started?;
+        // A late keepalived may have read the temporary file, and would then ignore its checks for good.
+        started.inspect_err(|_| drop(system::run_program(&["systemctl", "restart", "--no-block", unit])))?;
     }
 
     system::run_program(&["systemctl", "reload", unit]).map(drop)
 }
 
-/// Waits until keepalived's VRRP process has read its file and opened its raw sockets (protocol 112).
-fn await_master(unit: &str) {
+/// Waits until keepalived's VRRP process has read its file and opened its raw sockets (protocol 112). Returns false
+/// if `deadline` passes first.
+fn await_master(unit: &str, deadline: Instant) -> bool {
     let has_socket = |file: &str| std::fs::read_to_string(file).is_ok_and(|table| table.contains(":0070 "));
-    system::wait_until(Duration::from_secs(5), || {
+    system::wait_until(deadline.saturating_duration_since(Instant::now()), || {
         has_socket("/proc/net/raw") || has_socket("/proc/net/raw6") || !system::is_unit_active(unit)
-    });
+    })
 }
 
 /// Writes a block of keepalived.conf in which the instances selected by `is_held` are address owners. Tracking and
