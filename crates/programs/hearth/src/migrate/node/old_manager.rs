@@ -134,7 +134,7 @@ fn have_all_nodes_joined(nodes: usize) -> bool {
 
 /// Starts the old manager again in such a way that it keeps the resources that are running on this node.
 ///
-/// Fails if the manager is not running at `deadline`. systemd then continues with the start.
+/// Fails if the manager is not running at `deadline`. A start that systemd has already begun is not cancelled.
 pub(super) fn start_old_manager(from: OldManager, deadline: Instant) -> anyhow::Result<()> {
     from.units().iter().try_for_each(|unit| files::remove_if_exists(&files::drop_in_path(unit)))?;
     stand_in::remove_unit()?;
