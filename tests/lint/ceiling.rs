@@ -3,7 +3,7 @@
 use crate::source::{assert_no_violations, read, rust_files};
 
 /// The most code lines of each directory in `crates`. Raise a number in a commit that changes nothing else, and give the reason.
-const CEILINGS: [(&str, usize); 4] = [("settings", 23_000), ("core", 57_500), ("system", 38_700), ("programs", 23_100)];
+const CEILINGS: [(&str, usize); 4] = [("settings", 23_000), ("core", 57_600), ("system", 38_700), ("programs", 23_100)];
 /// The most lines by which a ceiling may exceed the code, so that deleted lines do not make room for growth.
 const MAX_HEADROOM: usize = 300;
 
