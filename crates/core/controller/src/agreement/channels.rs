@@ -9,6 +9,7 @@ use crate::cluster::replica::Transfer;
 use crate::context::{Context, ContextMut};
 use crate::effects::event::DISK_FAILED;
 use crate::{Output, Severity};
+use hearth_cib::MAX_VOTERS;
 use hearth_config::HeartbeatPath;
 use hearth_ledger::LogMessage;
 use hearth_types::{Incarnation, NodeName, Timestamp};
@@ -19,9 +20,10 @@ use std::time::Duration;
 /// The shortest time between two heartbeats that are sent outside the keepalive schedule. Many simultaneous requests
 /// thus get a single reply.
 pub(crate) const EXTRA_HEARTBEAT_GAP: Duration = Duration::from_millis(2);
-/// The cluster size up to which the shortest gap between extra heartbeats is sufficient. Twice as many nodes cause four
-/// times as many packets, so the gap grows quadratically with multiples of this size.
-const NODES_PER_GAP_STEP: u32 = 8;
+/// The cluster size for which the shortest gap and the shortest retransmission timeouts are meant.
+const SMALL_CLUSTER_NODES: u32 = 8;
+/// The largest factor for the retransmission timeouts. It leaves several attempts within the default `deadtime`.
+const MAX_RTO_SCALE: u32 = 4;
 /// The number of outputs for one input after which no further channel is polled. Sending the cluster state to 95 nodes
 /// at once would delay the next heartbeat.
 const MAX_OUTPUTS_PER_INPUT: usize = 512;
@@ -34,7 +36,12 @@ impl Agreement {
         self.close_channel(node);
         self.last_session += 1;
         let (local, local_incarnation) = (cluster.local().clone(), cluster.incarnation());
-        let channel = Channel::new(local, local_incarnation, node.clone(), incarnation, self.last_session);
+        let mut channel = Channel::new(local, local_incarnation, node.clone(), incarnation, self.last_session);
+        // With multicast, every node receives every segment. Handshakes between all nodes would overload a large
+        // cluster, and the retransmissions of their delayed segments would keep it overloaded.
+        if cluster.config().cluster.nodes.len() > MAX_VOTERS {
+            channel = channel.throttled(size_factor(cluster).min(MAX_RTO_SCALE), !self.contacted_peers.contains(node));
+        }
         self.channels.insert(node.clone(), channel);
     }
 
@@ -45,6 +52,7 @@ impl Agreement {
     pub(crate) fn close_channel(&mut self, node: &NodeName) {
         if let Some(channel) = self.channels.remove(node) {
             self.last_session = self.last_session.max(channel.session());
+            self.contacted_peers.extend((!channel.is_dormant()).then(|| node.clone()));
         }
     }
 
@@ -60,8 +68,8 @@ impl Agreement {
     /// The gap grows with the number of nodes, because every node must process each heartbeat. If only a serial line
     /// reaches a peer, the gap leaves half of the line's capacity for other messages.
     pub(crate) fn extra_heartbeat_gap(&self, cluster: &Cluster) -> Duration {
-        let scale = (cluster.config().cluster.nodes.len() as u32 / NODES_PER_GAP_STEP).max(1);
-        let default = EXTRA_HEARTBEAT_GAP * scale * scale;
+        // Twice as many nodes cause four times as many packets.
+        let default = EXTRA_HEARTBEAT_GAP * size_factor(cluster).pow(2);
         let is_serial_only = self.channels.keys().any(|node| cluster.serial_pace(node).is_some());
         let baud_rates = cluster.config().cluster.heartbeat_paths.iter().filter_map(HeartbeatPath::baud);
         let serial_gaps = baud_rates.map(|baud| hearth_config::serial_heartbeat_time(baud) * 2);
@@ -97,6 +105,11 @@ impl Agreement {
         self.catch_up_requested_at = now;
         cluster.replica_mut().send(&heartbeat.from, Transfer::CatchUpRequest);
     }
+}
+
+/// Returns how many times larger than a small cluster this one is, and at least 1.
+fn size_factor(cluster: &Cluster) -> u32 {
+    (cluster.config().cluster.nodes.len() as u32 / SMALL_CLUSTER_NODES).max(1)
 }
 
 /// Returns true if a message to or from `peer` must be dropped, because the stored state of either node may have been

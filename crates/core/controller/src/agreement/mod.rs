@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 use hearth_types::{NodeName, Timestamp};
 use hearth_wire::Channel;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The interval between retransmissions of a message that has not been answered, or that the cluster state does not
@@ -27,6 +27,8 @@ pub(crate) struct Agreement {
     channels: BTreeMap<NodeName, Channel>,
     /// The highest session number of any channel that this incarnation has opened or closed.
     last_session: u64,
+    /// The peers that may still have the session of a closed channel.
+    contacted_peers: BTreeSet<NodeName>,
     next_tick_at: Timestamp,
     /// The time since which enough voters have been in contact without having a DC.
     without_dc_since: Option<Timestamp>,
@@ -53,6 +55,7 @@ impl Agreement {
         Agreement {
             channels: BTreeMap::new(),
             last_session: 0,
+            contacted_peers: BTreeSet::new(),
             next_tick_at: now,
             without_dc_since: None,
             catch_up_requested_at: Timestamp::ZERO,

@@ -139,13 +139,20 @@ impl Cluster {
     }
 }
 
-/// Returns true if two heartbeats of a peer report the same about that peer. Their acknowledgements of this node are
-/// not compared, because the membership crate handles those.
+/// Returns true if two heartbeats of a peer report the same. Their acknowledgements of this node are not compared,
+/// because the membership crate handles those.
 pub(crate) fn has_same_content(a: &Heartbeat, b: &Heartbeat) -> bool {
-    a.status == b.status
+    has_same_node_report(a, b)
         && a.decided_index == b.decided_index
-        && a.epoch == b.epoch
         && a.dc == b.dc
+        && has_same_quorum_report(a, b)
+        && has_same_liveness_view(a, b)
+}
+
+/// Returns true if two heartbeats of a peer report the same about that peer itself.
+pub(crate) fn has_same_node_report(a: &Heartbeat, b: &Heartbeat) -> bool {
+    a.status == b.status
+        && a.epoch == b.epoch
         && a.generation == b.generation
         && a.config_digests == b.config_digests
         && a.unservable_resources == b.unservable_resources
@@ -157,8 +164,6 @@ pub(crate) fn has_same_content(a: &Heartbeat, b: &Heartbeat) -> bool {
         && a.tiebreaker == b.tiebreaker
         && a.fence_targets == b.fence_targets
         && a.incarnation == b.incarnation
-        && has_same_quorum_report(a, b)
-        && has_same_liveness_view(a, b)
 }
 
 /// Returns true if two heartbeats carry the same quorum report for the other voters, ignoring the ages in it.

@@ -3,11 +3,12 @@
 use crate::agreement::channels::must_drop_message;
 use crate::agreement::message::PeerMessage;
 use crate::cluster::connectivity::describe_probe_reply;
-use crate::cluster::heartbeat::has_same_content;
+use crate::cluster::heartbeat::{has_same_content, has_same_node_report};
 use crate::lease::Participation;
 use crate::lease::peer_reset::store_peer_watchdog;
 use crate::node::Node;
 use crate::{Output, Severity};
+use hearth_cib::ClusterState;
 use hearth_ledger::{EpochRelation, LogMessage};
 use hearth_types::{LinkId, NodeName, ResourceId, Timestamp};
 use hearth_wire::{Heartbeat, Message, Segment};
@@ -22,10 +23,18 @@ impl Node {
         message: Message,
         received_at: Timestamp,
     ) -> bool {
+        let has_timer = self.fx.heartbeat_now
+            && self.lease.next_extra_heartbeat_at(&self.cluster, &self.agreement, &self.fx).is_some();
         match message {
-            Message::Heartbeat(heartbeat) => self.handle_heartbeat(now, link, &heartbeat, received_at),
-            Message::Segment(segment) => self.handle_segment(now, &segment),
+            Message::Heartbeat(heartbeat) => self.handle_heartbeat(now, link, &heartbeat, received_at, has_timer),
+            Message::Segment(segment) => self.handle_segment(now, &segment, has_timer),
         }
+    }
+
+    /// Returns true if an extra heartbeat depends on an evaluation. `has_timer` means that one was already scheduled. In a
+    /// large cluster, that is so most of the time while nodes join.
+    fn must_send_heartbeat(&self, has_timer: bool) -> bool {
+        self.fx.heartbeat_now && !has_timer
     }
 
     /// Handles a heartbeat. Returns true if the node must re-evaluate its state.
@@ -35,6 +44,7 @@ impl Node {
         link: LinkId,
         heartbeat: &Arc<Heartbeat>,
         received_at: Timestamp,
+        has_timer: bool,
     ) -> bool {
         let source = self.cluster.take_heartbeat_source(&heartbeat.from);
         let Some(link) = self.cluster.canonical_link(link) else { return false };
@@ -65,7 +75,7 @@ impl Node {
                 self.epoch.record_one_way_epoch(&self.cluster, heartbeat);
             }
             // This is a duplicate or one of this node's own heartbeats, so it needs no further handling.
-            return has_changed || self.fx.heartbeat_now;
+            return has_changed || self.must_send_heartbeat(has_timer);
         }
 
         if let Some(address) = source.filter(|_| self.cluster.is_direct_link(link)) {
@@ -74,10 +84,7 @@ impl Node {
         if known_incarnation != Some(heartbeat.incarnation) || !self.agreement.channels().contains_key(&heartbeat.from)
         {
             self.agreement.open_channel(&self.cluster, &heartbeat.from, heartbeat.incarnation);
-            self.agreement.send_foreign_addresses(&self.cluster, &heartbeat.from);
-            self.agreement.send_adoption_report(&self.cluster, &heartbeat.from);
-            self.agreement.send_lease_bounds(&self.cluster, &heartbeat.from);
-            self.agreement.send_change_stamps(&self.cluster, &heartbeat.from);
+            self.send_local_reports(&heartbeat.from);
             self.epoch.handle_peer_restart(&heartbeat.from);
             self.merger.forget_peer(&heartbeat.from);
             self.fx.heartbeat_now = true;
@@ -105,9 +112,8 @@ impl Node {
             self.cluster.connectivity_mut().note_peer_fault(&heartbeat.from, received_at.min(now));
         }
 
-        if heartbeat.wants_response {
-            self.fx.heartbeat_now = true;
-        }
+        // The sender wants a lease or a confirmation, and a learner can give neither.
+        self.fx.heartbeat_now |= heartbeat.wants_response && !self.cluster.replica().is_learner();
         if let Some(epoch) = &heartbeat.epoch {
             self.cluster.replica_mut().observe_epoch_number(epoch.number);
         }
@@ -126,10 +132,31 @@ impl Node {
 
         // An unchanged heartbeat needs no evaluation now. The next tick is early enough for anything that follows from
         // it.
-        let is_settled = relation == EpochRelation::Same && self.lease.participation() == Participation::Full;
         self.idle.end_if_peer_changed(previous.as_deref(), heartbeat);
-        let is_unchanged = || previous.is_some_and(|previous| has_same_content(&previous, heartbeat));
-        has_changed || !is_settled || self.fx.heartbeat_now || self.fx.state_changed || !is_unchanged()
+        has_changed
+            || relation != EpochRelation::Same
+            || self.fx.state_changed
+            || self.must_send_heartbeat(has_timer)
+            || previous.is_none_or(|previous| self.is_relevant_change(&previous, heartbeat))
+    }
+
+    /// Returns true if a heartbeat from this epoch can have consequences that its predecessor did not have.
+    fn is_relevant_change(&self, previous: &Heartbeat, heartbeat: &Heartbeat) -> bool {
+        let is_from_voter = |state: &ClusterState| state.voters.iter().any(|voter| voter.name == heartbeat.from);
+        // Most heartbeats of a large cluster pass between learners, whose views of the log and of other nodes do not count.
+        if self.cluster.replica().is_learner() && !self.cluster.cluster_state().is_some_and(is_from_voter) {
+            return !has_same_node_report(previous, heartbeat);
+        }
+        self.lease.participation() != Participation::Full || !has_same_content(previous, heartbeat)
+    }
+
+    /// Sends `peer` everything about this node that is neither in heartbeats nor in the cluster state.
+    fn send_local_reports(&mut self, peer: &NodeName) {
+        self.resources.attributes().send_private_attributes(&self.cluster, &mut self.agreement, peer);
+        self.agreement.send_foreign_addresses(&self.cluster, peer);
+        self.agreement.send_adoption_report(&self.cluster, peer);
+        self.agreement.send_lease_bounds(&self.cluster, peer);
+        self.agreement.send_change_stamps(&self.cluster, peer);
     }
 
     /// Reacts to the epoch in a peer's heartbeat.
@@ -147,18 +174,14 @@ impl Node {
 
     /// Handles a segment. Returns true if the node must re-evaluate its state. That is not needed for a pure
     /// acknowledgement, a duplicate from another link, or ballot messages that leave the leader unchanged.
-    fn handle_segment(&mut self, now: Timestamp, segment: &Segment) -> bool {
+    fn handle_segment(&mut self, now: Timestamp, segment: &Segment, has_timer: bool) -> bool {
         let Some(received) = self.agreement.receive_segment(&mut self.cluster, now, segment) else { return false };
         let (mut has_changed, from) = (received.session_opened || received.session_break.is_some(), &segment.from);
         if received.session_opened {
             if self.resources.last_dc() == Some(from) {
                 self.resources.schedule_resend(now);
             }
-            self.resources.attributes().send_private_attributes(&self.cluster, &mut self.agreement, from);
-            self.agreement.send_foreign_addresses(&self.cluster, from);
-            self.agreement.send_adoption_report(&self.cluster, from);
-            self.agreement.send_lease_bounds(&self.cluster, from);
-            self.agreement.send_change_stamps(&self.cluster, from);
+            self.send_local_reports(from);
         }
 
         for bytes in received.messages {
@@ -179,7 +202,7 @@ impl Node {
             self.flush_log(now);
             self.agreement.poll_channels(context!(self, now));
         }
-        has_changed || self.fx.state_changed || self.fx.heartbeat_now
+        has_changed || self.fx.state_changed || self.must_send_heartbeat(has_timer)
     }
 
     fn handle_message(&mut self, now: Timestamp, from: &NodeName, message: PeerMessage) {

@@ -80,6 +80,8 @@ pub struct Channel {
     peer_decrypts: bool,
     /// True if both sides have confirmed the pair of `session` and `peer_session`.
     open: bool,
+    /// True while the handshake waits for the first message from either side.
+    is_dormant: bool,
 
     /// The unsent fragments, each with a flag that marks the end of a message.
     send_queue: VecDeque<(Vec<u8>, bool)>,
@@ -102,6 +104,8 @@ pub struct Channel {
     smoothed_rtt: Option<Duration>,
     rtt_deviation: Duration,
     backoff: u32,
+    /// The factor for [`MIN_RTO`] and [`MAX_RTO`].
+    rto_scale: u32,
 
     /// The transmission time for 1000 bytes, while a serial line is the only path to the peer.
     serial_time_per_kb: Option<Duration>,
@@ -128,6 +132,7 @@ impl Channel {
             peer_session: None,
             peer_decrypts: false,
             open: false,
+            is_dormant: false,
             send_queue: VecDeque::new(),
             in_flight: VecDeque::new(),
             queued_bytes: 0,
@@ -142,9 +147,25 @@ impl Channel {
             smoothed_rtt: None,
             rtt_deviation: Duration::ZERO,
             backoff: 0,
+            rto_scale: 1,
             serial_time_per_kb: None,
             serial_idle_at: Timestamp::ZERO,
         }
+    }
+
+    /// Makes a new channel retransmit `rto_scale` times less often. If `is_dormant` is true, it sends nothing until either
+    /// side has a message.
+    ///
+    /// The successor of a channel that has been used must not be dormant. The peer may still have the old session, and
+    /// would lose its next message, however late it sends it.
+    #[must_use]
+    pub fn throttled(self, rto_scale: u32, is_dormant: bool) -> Channel {
+        Channel { is_dormant, rto_scale, ..self }
+    }
+
+    /// Returns true if the channel is still waiting for its first message, and has sent nothing.
+    pub fn is_dormant(&self) -> bool {
+        self.is_dormant
     }
 
     /// Sets the total time that 1000 bytes take to reach the peer while a serial line is the only remaining path.
@@ -161,7 +182,7 @@ impl Channel {
         self.serial_time_per_kb = time_per_kilobyte;
     }
 
-    /// Returns true if several consecutive retransmissions are unanswered. On a network, that takes half a second.
+    /// Returns true if several consecutive retransmissions are unanswered. In a small cluster, that takes half a second.
     pub fn is_stalled(&self) -> bool {
         self.backoff >= 5
     }
@@ -206,7 +227,7 @@ impl Channel {
 
     /// Returns true if no data is queued or in flight, and `poll` has nothing to send at `now`.
     pub fn has_nothing_to_send(&self, now: Timestamp) -> bool {
-        self.open && self.queued_bytes == 0 && self.ack_due.is_none_or(|due| now < due)
+        self.is_dormant || (self.open && self.queued_bytes == 0 && self.ack_due.is_none_or(|due| now < due))
     }
 
     /// Returns the number of bytes that are queued or in flight.
@@ -223,6 +244,7 @@ impl Channel {
             return Err(SendError::Full);
         }
 
+        self.is_dormant = false;
         let mut remaining = message.as_slice();
         loop {
             let (fragment, after) = remaining.split_at(remaining.len().min(MAX_FRAGMENT));
@@ -263,6 +285,7 @@ impl Channel {
             return received;
         }
 
+        self.is_dormant = false;
         self.peer_decrypts = segment.is_encrypted.is_some();
         if self.peer_session.is_none_or(|newest| segment.session > newest) {
             self.peer_session = Some(segment.session);
@@ -306,7 +329,7 @@ impl Channel {
     pub fn poll(&mut self, now: Timestamp, out: &mut Vec<Segment>) {
         let before = out.len();
         if !self.open {
-            if now >= self.handshake_due {
+            if now >= self.handshake_due && !self.is_dormant {
                 self.handshake_due = now + self.rto();
                 self.backoff = (self.backoff + 1).min(8);
                 out.push(self.control_segment(true));
@@ -335,7 +358,8 @@ impl Channel {
     /// immediately.
     pub fn next_deadline(&self) -> Option<Timestamp> {
         if !self.open {
-            return Some(self.ack_due.map_or(self.handshake_due, |due| due.min(self.handshake_due)));
+            let due = self.ack_due.map_or(self.handshake_due, |due| due.min(self.handshake_due));
+            return (!self.is_dormant).then_some(due);
         }
         let can_send = (!self.send_queue.is_empty() && self.has_window_space()).then_some(Timestamp::ZERO);
         let retransmission = self.in_flight.front().map(|fragment| fragment.sent_at + self.rto());
@@ -352,7 +376,10 @@ impl Channel {
 
     /// Returns true if all sent data is acknowledged and no incoming message is incomplete.
     pub fn is_idle(&self) -> bool {
-        self.open && self.queued_bytes == 0 && self.partial_message.is_empty() && self.out_of_order.is_empty()
+        (self.open || self.is_dormant)
+            && self.queued_bytes == 0
+            && self.partial_message.is_empty()
+            && self.out_of_order.is_empty()
     }
 
     /// Returns the transmission time of `bytes`, which is zero on a network.
@@ -476,8 +503,8 @@ impl Channel {
     fn rto(&self) -> Duration {
         let measured =
             self.smoothed_rtt.map_or(MIN_RTO, |smoothed_rtt| smoothed_rtt + self.rtt_deviation * 4 + ACK_DELAY);
-        let min_rto = MIN_RTO.max(self.transmission_time(SERIAL_ROUND_TRIP_BYTES));
-        let max_rto = MAX_RTO.max(min_rto * 2);
+        let min_rto = (MIN_RTO * self.rto_scale).max(self.transmission_time(SERIAL_ROUND_TRIP_BYTES));
+        let max_rto = (MAX_RTO * self.rto_scale).max(min_rto * 2);
         (measured.clamp(min_rto, max_rto) * (1 << self.backoff)).min(max_rto)
     }
 

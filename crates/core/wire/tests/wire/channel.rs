@@ -85,13 +85,21 @@ impl TestNetwork {
         endpoint.delivered.extend(received.messages.into_iter().map(|message| (connection, message)));
     }
 
-    /// Starts a new incarnation of `end`. The other endpoint learns of it through membership.
+    /// Starts a new incarnation of `end`, with a dormant channel. The other endpoint learns of it through membership, and
+    /// its channel is dormant too if `end` is 0.
     fn restart_endpoint(&mut self, end: usize) {
         let incarnation = self.endpoints[end].incarnation + 1;
         let peer = self.endpoints[1 - end].incarnation;
         self.endpoints[end].incarnation = incarnation;
-        self.endpoints[end].channel = new_channel(end, incarnation, peer, 1);
-        self.endpoints[1 - end].channel = new_channel(1 - end, peer, incarnation, 1);
+        self.endpoints[end].channel = new_channel(end, incarnation, peer, 1).throttled(4, true);
+        self.endpoints[1 - end].channel = new_channel(1 - end, peer, incarnation, 1).throttled(1, end == 0);
+    }
+
+    /// Replaces the channel of `end`, as a node does whose peer has returned after a silence.
+    fn replace_channel(&mut self, end: usize) {
+        let (old, incarnation) = (&self.endpoints[end].channel, self.endpoints[end].incarnation);
+        let new = new_channel(end, incarnation, old.peer_incarnation().0, old.session() + 1);
+        self.endpoints[end].channel = new.throttled(4, old.is_dormant());
     }
 
     /// Asserts that the messages delivered in each connection are a prefix of those sent in it, and that connections do
@@ -123,13 +131,7 @@ impl TestNetwork {
             }
             let due = self.endpoints.iter().filter_map(|endpoint| endpoint.channel.next_deadline()).min();
             match due {
-                None if self
-                    .endpoints
-                    .iter()
-                    .all(|endpoint| endpoint.channel.is_open() && endpoint.channel.queued_bytes() == 0) =>
-                {
-                    return;
-                }
+                None if self.endpoints.iter().all(|endpoint| endpoint.channel.has_nothing_to_send(self.now)) => return,
                 _ => self.now = self.now.max(due.unwrap_or(self.now)) + Duration::from_micros(100),
             }
         }
@@ -147,6 +149,7 @@ enum NetworkStep {
     Wait(u64),
     Reset(usize),
     Restart(usize),
+    Replace(usize),
     /// Sets the microseconds that 1000 bytes take on a serial line. `None` selects a network.
     Pace(usize, Option<u64>),
 }
@@ -165,7 +168,7 @@ fn arbitrary_step() -> impl Strategy<Value = NetworkStep> {
 }
 
 fn step_with_restarts() -> impl Strategy<Value = NetworkStep> {
-    prop_oneof![30 => arbitrary_step(), 1 => (0..2usize).prop_map(NetworkStep::Restart)]
+    prop_oneof![30 => arbitrary_step(), 1 => (0..2usize).prop_map(NetworkStep::Restart), 1 => (0..2usize).prop_map(NetworkStep::Replace)]
 }
 
 fn run_steps(steps: Vec<NetworkStep>) -> TestNetwork {
@@ -183,6 +186,7 @@ fn run_steps(steps: Vec<NetworkStep>) -> TestNetwork {
             NetworkStep::Wait(us) => net.now = net.now + Duration::from_micros(us),
             NetworkStep::Reset(end) => net.endpoints[end].channel.reset(),
             NetworkStep::Restart(end) => net.restart_endpoint(end),
+            NetworkStep::Replace(end) => net.replace_channel(end),
             NetworkStep::Pace(end, pace) => {
                 net.endpoints[end].channel.set_serial_pace(net.now, pace.map(Duration::from_micros));
             }
@@ -296,6 +300,25 @@ fn retransmits_after_20_ms_and_backs_off() {
     assert!(net.in_transit.iter().any(|(end, segment)| *end == 0 && segment.acknowledged == 1));
     net.run_until_idle();
     assert_eq!(net.endpoints[1].delivered.len(), 1, "six copies, one delivery");
+}
+
+/// Harm: the idle channels of a large cluster flood it, or a channel that is silent on one side never opens.
+#[test]
+fn a_dormant_channel_is_silent_until_either_side_has_a_message() {
+    let mut net = TestNetwork::new();
+    net.restart_endpoint(0);
+    (0..2).for_each(|end| net.poll(end));
+    assert!(net.in_transit.is_empty() && net.endpoints[0].channel.next_deadline().is_none());
+
+    net.send(0, 10);
+    let waits = [(); 6].map(|()| {
+        net.poll(0);
+        let due = net.endpoints[0].channel.next_deadline().expect("the handshake is repeated");
+        due.since(std::mem::replace(&mut net.now, due)).as_millis()
+    });
+    assert_eq!(waits, [80, 160, 320, 640, 800, 800]);
+    net.run_until_idle();
+    assert_eq!(net.endpoints[1].delivered.len(), 1);
 }
 
 /// Harm: with two paths, every copy is acknowledged on both, and acknowledgements keep a loaded daemon busy.

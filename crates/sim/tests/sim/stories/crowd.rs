@@ -5,12 +5,13 @@
 //! with 1,000 groups.
 
 use crate::stories::cluster::{A, IP, TestCluster};
-use hearth_controller::Output;
+use hearth_controller::{Input, Output};
 use hearth_sim::check::health_problem;
 use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::{Act, Simulator};
+use hearth_types::Timestamp;
 use hearth_wire::Message;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Returns the number of nodes that `HEARTH_MACHINES` requests, or `default`.
@@ -160,13 +161,70 @@ fn nodes_without_a_lease_do_not_flood_each_other() {
     cluster.heal();
     run_until_healthy(&mut cluster, ms(2000), "met");
 
-    let sequences = cluster.outputs_of(8).filter_map(|(at, output)| match output {
-        Output::Send { message: Message::Heartbeat(heartbeat), .. } => Some((heartbeat.sequence, at)),
-        _ => None,
-    });
-    let times = Vec::from_iter(BTreeMap::from_iter(sequences).into_values());
+    let times = heartbeat_times(&cluster, 8);
     let busiest = (0..times.len()).map(|first| times[first..].partition_point(|at| at.since(times[first]) < ms(500)));
     let count = busiest.max().expect("the node sends heartbeats");
     // The limit allows for 10 keepalives, a burst, and 14 further extra heartbeats.
     assert!(count <= 28, "{count} heartbeats within 500 ms");
+}
+
+/// Harm: every node responds to a node that needs a lease, although only the voters can grant one. That doubles the
+/// heartbeats of a large cluster just when it is in trouble.
+#[test]
+fn only_voters_respond_to_a_node_without_a_lease() {
+    const LEARNER: usize = 7;
+    let mut cluster = TestCluster::new(9, vec![group(&["a"], vec![address(IP)])]).start_serving();
+    cluster.run(ms(2000));
+    cluster.outputs = Some(Vec::new());
+    cluster.split(&[LEARNER, 8]);
+    // Both learners ask for responses once half of their lease has passed, and neither has declared a peer dead yet.
+    cluster.run(ms(450));
+
+    let asks = |(_, output): (_, &Output)| matches!(output, Output::Send { message: Message::Heartbeat(heartbeat), .. } if heartbeat.wants_response);
+    assert!(cluster.outputs_of(8).any(asks));
+    let times = heartbeat_times(&cluster, LEARNER);
+    assert!(times.len() <= 9, "more heartbeats than keepalives: {times:?}");
+}
+
+/// Returns the times at which `node` has sent its heartbeats, each counted once for all paths.
+fn heartbeat_times(cluster: &TestCluster, node: usize) -> Vec<Timestamp> {
+    let sequences = cluster.outputs_of(node).filter_map(|(at, output)| match output {
+        Output::Send { message: Message::Heartbeat(heartbeat), .. } => Some((heartbeat.sequence, at)),
+        _ => None,
+    });
+    Vec::from_iter(BTreeMap::from_iter(sequences).into_values())
+}
+
+/// Harm: all nodes shake hands with each other, although most have nothing to exchange. With multicast, each of these
+/// segments reaches every node, so the load of a start grows with the third power of the size.
+#[test]
+fn learners_exchange_no_segments() {
+    let mut cluster = TestCluster::new(10, vec![group(&["a"], vec![address(IP)])]);
+    cluster.outputs = Some(Vec::new());
+    cluster.start_all();
+    run_until_healthy(&mut cluster, ms(5000), "formed");
+
+    let recipients = BTreeSet::from_iter(cluster.outputs_of(9).filter_map(|(_, output)| match output {
+        Output::Send { message: Message::Segment(segment), .. } => Some(segment.to.to_string()),
+        _ => None,
+    }));
+    assert!(!recipients.is_empty() && recipients.is_subset(&cluster.voters(9).into_iter().collect()), "{recipients:?}");
+}
+
+/// Harm: only one side has closed a channel that is seldom used. Much later, a command or a file is lost on it.
+#[test]
+fn a_message_between_learners_arrives_after_one_has_declared_the_other_dead() {
+    let mut cluster = TestCluster::new(9, vec![group(&["a"], vec![address(IP)])]).start_serving();
+    let recipient = cluster.site.name(7).to_owned();
+    for round in 0..2 {
+        cluster.feed_input(8, Input::ToPeer { node: recipient.as_str().into(), payload: vec![round] });
+        let is_message = |output: &Output| matches!(output, Output::FromPeer { payload, .. } if *payload == [round]);
+        cluster.wait_for(ms(100), "the message arrives", |it| it.outputs_of(7).any(|(_, output)| is_message(output)));
+
+        cluster.freeze(8);
+        cluster.run(ms(2000));
+        cluster.thaw(8);
+        run_until_healthy(&mut cluster, ms(5000), "returned");
+        cluster.run(ms(2000));
+    }
 }
