@@ -3,7 +3,7 @@
 use crate::slots::TestSlot;
 use crate::testbed::{ADDRESS, ADDRESS_LINE, ECHO_PORT, host_disk_root, ms, programs};
 use hearth_api::Status;
-use hearth_lab::{Client, Cluster, ConfigFiles, Observer, StallMeter, millis, now, wait_until};
+use hearth_lab::{Client, Cluster, ConfigFiles, Observer, StallMeter, ahead_of_daemons, millis, now, wait_until};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -86,6 +86,19 @@ fn size_and_lost_nodes() -> (usize, &'static [usize]) {
     }
 }
 
+/// Starts the echo service on all nodes, and everything that measures it.
+///
+/// Together, the daemons can occupy all processors of the test machine at real-time priority, which no single daemon does
+/// on its own host. The measurement has an even higher priority, so that it shows only gaps that the cluster causes.
+fn start_service_and_clients(cluster: &Cluster, names: &[String]) -> (StallMeter, Client, Observer) {
+    let start = || {
+        names.iter().try_for_each(|name| cluster.start_echo_service(name, ECHO_PORT))?;
+        let client = Client::start(cluster.lab.client(), SocketAddr::new(ADDRESS.into(), ECHO_PORT), ms(10))?;
+        Ok((StallMeter::start_realtime()?, client, Observer::start(&cluster.lab, ADDRESS, ECHO_PORT, ms(50))?))
+    };
+    ahead_of_daemons(start).unwrap()
+}
+
 /// Harm: the nodes that return after a split overload the majority, whose owner then loses its lease.
 #[test]
 #[ignore = "needs root: ./run test"]
@@ -97,11 +110,8 @@ fn the_end_of_a_split_interrupts_no_client() {
     let mut files = config_files();
     files.ha_cf += "auto_failback off\n";
     let cluster = Cluster::new(&programs(), &host_disk_root(), &hosts, &files).unwrap();
-    let stalls = StallMeter::start().unwrap();
-    let client = Client::start(cluster.lab.client(), SocketAddr::new(ADDRESS.into(), ECHO_PORT), ms(10)).unwrap();
-    let observer = Observer::start(&cluster.lab, ADDRESS, ECHO_PORT, ms(50)).unwrap();
+    let (stalls, client, observer) = start_service_and_clients(&cluster, &names);
     for name in &names {
-        cluster.start_echo_service(name, ECHO_PORT).unwrap();
         cluster.start(name).unwrap();
     }
     wait_for_agreement(&cluster, &names, &names, FORMATION_TIMEOUT, "all nodes form a cluster");
@@ -114,7 +124,7 @@ fn the_end_of_a_split_interrupts_no_client() {
     let healed_at = cluster.lab.heal().unwrap();
     let last_owner = wait_for_agreement(&cluster, &names, &names, FORMATION_TIMEOUT, "the sides meet");
     let to = now();
-    let (stats, stalled) = (client.stats(healed_at, to), stalls.total_stall_time(healed_at, to));
+    let (stats, stalled) = (client.stats(healed_at, to), stalls.longest_series(healed_at, to));
     println!(
         "{count} met in {:.1} s, the client waited {:.0} ms (this machine stalled {:.1} ms)",
         millis(to - healed_at) / 1000.0,
@@ -124,7 +134,6 @@ fn the_end_of_a_split_interrupts_no_client() {
     assert_eq!(observer.ownership(split_at, to).overlap, 0);
     let log = || cluster.log_tail(&owner, 150);
     assert!(last_owner == owner && stats.longest_gap <= ms(200) + stalled, "{last_owner}: {stats:?}\n{}", log());
-    // All daemons share the processors with the client, so responses may be late. The simulator limits their heartbeats.
     let is_complete = || (client.stats(healed_at, to).lost_requests == 0).then_some(());
     let has_lost_none = wait_until(SETTLE_TIMEOUT, Duration::from_millis(20), is_complete).is_some();
     assert!(has_lost_none, "{stats:?}\n{}", log());
@@ -140,13 +149,10 @@ fn large_cluster_survives_the_loss_of_a_third_of_its_nodes() {
     let names: Vec<String> = (0..count).map(node_name).collect();
     let hosts: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut cluster = Cluster::new(&programs(), &host_disk_root(), &hosts, &config_files()).unwrap();
-    let stalls = StallMeter::start().unwrap();
-    let client = Client::start(cluster.lab.client(), SocketAddr::new(ADDRESS.into(), ECHO_PORT), ms(10)).unwrap();
-    let observer = Observer::start(&cluster.lab, ADDRESS, ECHO_PORT, ms(50)).unwrap();
+    let (stalls, client, observer) = start_service_and_clients(&cluster, &names);
 
     let from = now();
     for name in &names {
-        cluster.start_echo_service(name, ECHO_PORT).unwrap();
         cluster.start(name).unwrap();
     }
     let owner = wait_for_agreement(&cluster, &names, &names, FORMATION_TIMEOUT, "all nodes form a cluster");
@@ -164,7 +170,7 @@ fn large_cluster_survives_the_loss_of_a_third_of_its_nodes() {
     let new_owner = wait_for_agreement(&cluster, &names, &survivors, SETTLE_TIMEOUT, "the remaining nodes settle");
     let to = now();
     let (stats, ownership, stalled) =
-        (client.stats(from, to), observer.ownership(from, to), stalls.total_stall_time(from, to));
+        (client.stats(from, to), observer.ownership(from, to), stalls.longest_series(from, to));
     println!(
         "{count} formed in {:.1} s; a third off within {:.1} s, settled {:.1} s later, {owner} to {new_owner}, the client waited {:.0} ms \
          (this machine stalled {:.1} ms)",

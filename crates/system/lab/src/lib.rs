@@ -55,5 +55,5 @@ pub use namespaces::{HelperCommand, Namespaces, Process, ensure_root_in_namespac
 pub use observer::{Observer, Ownership, OwnershipPeriod};
 pub use paused_thread::PausedThread;
 pub use serial_line::SerialLine;
-pub use stall::StallMeter;
+pub use stall::{StallMeter, ahead_of_daemons};
 pub use verdict::{Verdict, check_limit};

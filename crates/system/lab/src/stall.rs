@@ -15,6 +15,15 @@ const WAKEUP_INTERVAL: u64 = 1_000_000;
 /// Delays up to this many nanoseconds are normal and are not recorded.
 const MIN_STALL: u64 = 1_000_000;
 
+/// Calls `start` with real-time priority, which its threads and processes inherit. They then run ahead of all daemons.
+///
+/// # Errors
+/// Fails if real-time priority is denied, or if `start` fails.
+pub fn ahead_of_daemons<T: Send>(start: impl FnOnce() -> anyhow::Result<T> + Send) -> anyhow::Result<T> {
+    let run = || sys::set_realtime_priority().context("cannot get real-time priority").and_then(|()| start());
+    std::thread::scope(|scope| scope.spawn(run).join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+}
+
 /// Background threads that record scheduling stalls until this value is dropped.
 pub struct StallMeter {
     stalls: Arc<Mutex<Vec<(u64, u64)>>>,
