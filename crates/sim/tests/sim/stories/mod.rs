@@ -65,4 +65,5 @@ mod two_nodes;
 mod versions;
 mod voter_change;
 mod watchdog;
+mod weights;
 mod witness;
