@@ -28,6 +28,7 @@ const TESTS_ALLOWED_TO_SLEEP: &[(&str, &str)] = &[
     ("crates/system/agents/tests/agents/support.rs", "polls a script's file until a deadline"),
     ("tests/namespaces/browser/driver.rs", "polls a page until a deadline"),
     ("tests/cargo/cli/drill.rs", "keeps a service down for as long as must be measured"),
+    ("tests/cargo/cli/roll.rs", "delays the response of a slow daemon"),
 ];
 
 /// The attribute that leaves a test to `./run test` or `./run test-core`. Apart from the browser tests, no other test may

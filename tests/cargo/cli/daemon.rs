@@ -1,4 +1,4 @@
-//! A mock daemon that serves one connection according to a script.
+//! Mock daemons: one serves a single connection according to a script, and the other asks a function for each response.
 
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -88,6 +88,37 @@ impl MockDaemon {
         drop(std::os::unix::net::UnixStream::connect(self.socket()));
         thread.join().expect("the scripted daemon")
     }
+}
+
+/// The reaction of [`serve`] to a request.
+pub enum MockResponse {
+    Reply(Value),
+    /// The connection stays open without a reply.
+    Hang,
+    /// The connection is closed without a reply.
+    Close,
+}
+
+impl MockResponse {
+    /// Returns the reply to a command that has succeeded.
+    pub fn done() -> MockResponse {
+        MockResponse::Reply(serde_json::from_str(&replies("moved").pop().unwrap()).unwrap())
+    }
+}
+
+/// Listens on `path` until the test program ends, and passes the line of each request to `respond`.
+pub fn serve(path: &Path, mut respond: impl FnMut(&str) -> MockResponse + Send + 'static) {
+    let listener = UnixListener::bind(path).unwrap();
+    std::thread::spawn(move || {
+        let mut unanswered = Vec::new();
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            match respond(&BufReader::new(&stream).lines().next().unwrap().unwrap()) {
+                MockResponse::Reply(reply) => writeln!(stream, "{reply}").unwrap(),
+                MockResponse::Hang => unanswered.push(stream),
+                MockResponse::Close => {}
+            }
+        }
+    });
 }
 
 /// Returns the reply lines from replies/NAME.json.

@@ -1,12 +1,11 @@
 //! Tests of the DRBD handlers: whether writes resume while the daemon is unavailable or a change is pending, and which
 //! nodes are marked as outdated.
 
-use super::daemon::{load_reply, replies};
+use super::daemon::{MockResponse, load_reply, serve};
 use serde_json::{Value, json};
-use std::io::{BufRead, BufReader, Write};
-use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::sync::{Arc, Mutex};
 
 const OUTDATED_MARK: &str = "drbd-old-data";
 /// The environment of a DRBD 9 resource on three nodes; h1 is the local node.
@@ -28,54 +27,45 @@ fn run_handler(
 ) -> (i32, Vec<String>) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("control");
-    let listener = UnixListener::bind(&path).unwrap();
-    let mut attributes: Vec<Value> = marked.iter().map(|node| outdated_attribute(node)).collect();
+    let shared = Arc::new(Mutex::new(Vec::from_iter(marked.iter().map(|node| outdated_attribute(node)))));
+    let (for_daemon, mut is_first, mut reply) = (shared.clone(), true, load_reply("healthy"));
+    let mut third = reply["status"]["nodes"][1].clone();
+    third["name"] = json!("h3");
+    reply["status"]["nodes"].as_array_mut().unwrap().push(third);
 
-    let daemon = std::thread::spawn(move || {
-        let (done, mut reply) = (replies("moved").pop().unwrap(), load_reply("healthy"));
-        let mut third = reply["status"]["nodes"][1].clone();
-        third["name"] = json!("h3");
-        reply["status"]["nodes"].as_array_mut().unwrap().push(third);
-
-        for (number, stream) in listener.incoming().enumerate() {
-            let (mut stream, mut line) = (stream.unwrap(), String::new());
-            BufReader::new(&stream).read_line(&mut line).unwrap();
-            match serde_json::from_str(&line) {
-                Err(_) => break,
-                Ok(_) if number == 0 => {}
-                Ok(hearth_api::Request::Attribute { of, name, value, .. }) => {
-                    let view =
-                        |value| json!(hearth_api::AttributeView { of, name: name.clone(), value, is_pending: true });
-                    let new = view(value.clone().unwrap_or_default());
-                    let is_same = |entry: &Value| ["of", "node", "name"].iter().all(|key| entry[key] == new[key]);
-                    if !attributes.iter().any(|entry| is_same(entry) && entry["value"] == new["value"]) {
-                        attributes.retain(|entry| !is_same(entry));
-                        attributes.extend(value.map(|_| new));
-                    }
-                    writeln!(stream, "{done}").unwrap();
+    serve(&path, move |line| {
+        let mut attributes = for_daemon.lock().unwrap();
+        match serde_json::from_str(line).unwrap() {
+            _ if std::mem::take(&mut is_first) => MockResponse::Close,
+            hearth_api::Request::Attribute { of, name, value, .. } => {
+                let view = |value| json!(hearth_api::AttributeView { of, name: name.clone(), value, is_pending: true });
+                let new = view(value.clone().unwrap_or_default());
+                let is_same = |entry: &Value| ["of", "node", "name"].iter().all(|key| entry[key] == new[key]);
+                if !attributes.iter().any(|entry| is_same(entry) && entry["value"] == new["value"]) {
+                    attributes.retain(|entry| !is_same(entry));
+                    attributes.extend(value.map(|_| new));
                 }
-                Ok(_) => {
-                    before_status(&mut attributes);
-                    // A change that the previous status showed as pending is committed in this one.
-                    let previous = reply["status"]["attributes"].as_array().cloned().unwrap_or_default();
-                    attributes
-                        .iter_mut()
-                        .filter(|entry| previous.contains(entry))
-                        .for_each(|entry| entry["waits"] = json!(false));
-                    reply["status"]["attributes"] = json!(attributes);
-                    writeln!(stream, "{reply}").unwrap();
-                }
+                MockResponse::done()
+            }
+            _ => {
+                before_status(&mut attributes);
+                // A change that the previous status showed as pending is committed in this one.
+                let previous = reply["status"]["attributes"].as_array().cloned().unwrap_or_default();
+                attributes
+                    .iter_mut()
+                    .filter(|entry| previous.contains(entry))
+                    .for_each(|entry| entry["waits"] = json!(false));
+                reply["status"]["attributes"] = json!(*attributes);
+                MockResponse::Reply(reply.clone())
             }
         }
-        attributes
     });
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
     command.arg0(handler).env_clear().env("HEARTH_SOCKET", &path).env("DRBD_RESOURCE", "data");
     let output = command.envs(variables.split(' ').filter_map(|entry| entry.split_once('='))).output().unwrap();
 
-    drop(UnixStream::connect(&path));
-    let attributes = daemon.join().unwrap();
+    let attributes = shared.lock().unwrap();
     assert!(attributes.iter().all(|entry| entry["name"] == OUTDATED_MARK), "a lock was not released: {attributes:?}");
     let committed = attributes.iter().filter(|entry| entry["waits"] == false);
     (output.status.code().unwrap(), committed.map(|entry| entry["node"].as_str().unwrap().to_owned()).collect())

@@ -1,17 +1,15 @@
 //! Tests of `hearth lvs roll` and `hearth lvs drain` against a mock daemon and a mock director.
 
-use super::daemon::{load_reply, replies};
+use super::daemon::{MockResponse, load_reply, serve};
 use hearth_api::{
     AttributeScope, AttributeView, BalanceReply, BalanceRequest, BalanceView, FileResult, RealServerState,
     RealServerView, Reply, Request, VirtualServerView, WEIGHT_SET,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Write};
-use std::os::unix::net::UnixListener;
-use std::path::Path;
 use std::process::{Command, Output};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 const SERVER: &str = "192.0.2.1";
 
@@ -26,42 +24,32 @@ struct Site {
     /// True if the director has drained the server, whatever the cluster state holds.
     is_drained_locally: bool,
     is_count_hung: bool,
+    /// The time that the daemon needs for a count.
+    count_duration: Duration,
 }
 
 fn weights(pairs: &[(&str, &str)]) -> Weights {
     pairs.iter().map(|(server, weight)| (server.to_string(), weight.to_string())).collect()
 }
 
-/// Answers each request with the result of `respond`, or keeps its connection open if that is `None`.
-fn serve(path: &Path, mut respond: impl FnMut(&str) -> Option<Value> + Send + 'static) {
-    let listener = UnixListener::bind(path).unwrap();
-    std::thread::spawn(move || {
-        let mut unanswered = Vec::new();
-        for mut stream in listener.incoming().map(Result::unwrap) {
-            match respond(&BufReader::new(&stream).lines().next().unwrap().unwrap()) {
-                Some(reply) => writeln!(stream, "{reply}").unwrap(),
-                None => unanswered.push(stream),
-            }
-        }
-    });
-}
-
-fn respond_as_daemon(site: &mut Site, request: Request) -> Option<Value> {
+fn respond_as_daemon(site: &mut Site, request: Request) -> MockResponse {
     match request {
         Request::Attribute { name, value, .. } => {
             site.weights.insert(name, value.unwrap());
-            serde_json::from_str(&replies("moved").pop().unwrap()).ok()
+            MockResponse::done()
         }
         Request::Files { .. } => {
             site.counted_with = Some(site.weights.clone());
-            (!site.is_count_hung).then(|| json!(Reply::Files { result: Box::new(FileResult::Connections(Some(0))) }))
+            std::thread::sleep(site.count_duration);
+            let reply = json!(Reply::Files { result: Box::new(FileResult::Connections(Some(0))) });
+            if site.is_count_hung { MockResponse::Hang } else { MockResponse::Reply(reply) }
         }
         _ => {
             let of = AttributeScope::Set { set: WEIGHT_SET.into() };
             let view = |(name, value)| AttributeView { of: of.clone(), name, value, is_pending: false };
             let mut reply = load_reply("healthy");
             reply["status"]["attributes"] = json!(Vec::from_iter(site.weights.clone().into_iter().map(view)));
-            Some(reply)
+            MockResponse::Reply(reply)
         }
     }
 }
@@ -101,7 +89,10 @@ fn run_lvs(site: Site, arguments: &[&str]) -> (Output, Site) {
         respond_as_daemon(&mut for_daemon.lock().unwrap(), serde_json::from_str(line).unwrap())
     });
     serve(&dir.path().join("director/shop.sock"), move |line| {
-        Some(json!(respond_as_director(&mut for_director.lock().unwrap(), serde_json::from_str(line).unwrap())))
+        MockResponse::Reply(json!(respond_as_director(
+            &mut for_director.lock().unwrap(),
+            serde_json::from_str(line).unwrap()
+        )))
     });
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
@@ -143,4 +134,12 @@ fn the_time_limit_of_a_drain_also_ends_a_count_that_hangs() {
     let (output, _) = run_lvs(Site { is_count_hung: true, ..Site::default() }, &["drain", SERVER, "--within", "1"]);
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && text.contains("has not responded within 3 s"), "{output:?}");
+}
+
+/// Harm: a drain with a short limit fails on a busy director, although the server has no connections left.
+#[test]
+fn a_slow_count_may_outlast_the_time_limit_of_a_drain() {
+    let site = Site { count_duration: Duration::from_millis(1100), ..Site::default() };
+    let (output, _) = run_lvs(site, &["drain", SERVER, "--within", "1"]);
+    assert!(output.status.success(), "{output:?}");
 }
