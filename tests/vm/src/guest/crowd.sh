@@ -47,6 +47,8 @@ beside client vm-talker keep /run/live.80 10.9.0.80:7 4
 ask a lvs drain 10.9.0.13 >/dev/null
 beside client vm-talker keep /run/live.50 10.9.0.50:7 4
 verdict "8 connections are open" within 20 live
+# A drain applies to both nodes, and would keep the server in the table when it fails.
+ask a lvs enable 10.9.0.13 >/dev/null
 synced() { [ "$(on b grep -c ESTABLISHED /proc/net/ip_vs_conn)" -ge 8 ]; }
 verdict "b knows them" within 20 synced
 on client vm-talker announce 7 10.9.0.50:7 10.9.0.11:7 $CROWD
