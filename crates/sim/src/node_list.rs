@@ -21,8 +21,17 @@ pub struct NodeListTransaction {
     token: u64,
     change: NodeListChange,
     started_at: Timestamp,
-    /// The id of the version and the nodes that must install it, once it has been submitted.
-    submitted: Option<(u64, Vec<usize>)>,
+    submitted: Option<SubmittedVersion>,
+}
+
+/// The version with the new list, which the driver has passed to the controller.
+#[derive(Clone, Debug)]
+struct SubmittedVersion {
+    id: u64,
+    /// The token of the request that commits the version.
+    token: u64,
+    /// The nodes that must install the version.
+    online: Vec<usize>,
 }
 
 impl Simulator {
@@ -41,7 +50,7 @@ impl Simulator {
         }
         let reply = match &transaction.submitted {
             _ if !host.is_unfrozen() => None,
-            Some((id, online)) => self.final_reply(&transaction, *id, online),
+            Some(version) => self.final_reply(&transaction, version),
             None => self.commit_node_list(&mut transaction).err().map(|reason| Reply::Failed { reason, help: None }),
         };
         match reply {
@@ -66,18 +75,28 @@ impl Simulator {
         let number = history.versions.last().map_or(1, |latest| latest.number + 1);
         let version = self.store_version(node, &online, number, VersionKind::Applied, variant);
         self.site.node_lists.insert(version.id, names);
-        transaction.submitted = Some((version.id, online));
-        self.request(node, Request::CommitVersion { version, may_revert: false });
+        let (id, token) = (version.id, self.request(node, Request::CommitVersion { version, may_revert: false }));
+        transaction.submitted = Some(SubmittedVersion { id, token, online });
         Ok(())
     }
 
-    /// Returns the reply to the command, or `None` while the nodes are still installing the version `id`.
-    fn final_reply(&self, transaction: &NodeListTransaction, id: u64, online: &[usize]) -> Option<Reply> {
+    /// Returns the reply to the command, or `None` while the nodes are still installing the version.
+    fn final_reply(&self, transaction: &NodeListTransaction, version: &SubmittedVersion) -> Option<Reply> {
         let NodeListTransaction { node, change, started_at, .. } = transaction;
-        let (names, waited) = (&self.site.node_lists[&id], self.site.now.since(*started_at));
+        let SubmittedVersion { id, token, online } = version;
+        let (names, waited) = (&self.site.node_lists[id], self.site.now.since(*started_at));
         let state = self.site.hosts[*node].controller.as_ref()?.cluster_state();
+        let history = || state.into_iter().flat_map(|state| &state.versions.history);
+        let is_committed = self.site.commands.get(token).is_some_and(|command| command.done);
+        if is_committed && history().all(|version| version.id != *id) {
+            return Some(Reply::Failed { reason: "another change has overtaken this one".to_owned(), help: None });
+        }
+
+        // A slow node skips a version that a later one has replaced.
+        let is_replaced = history().skip_while(|version| version.id != *id).skip(1).any(|it| it.kind.is_installed());
+        let is_installed = online.iter().all(|other| self.site.hosts[*other].versions.installed_id == Some(*id));
         let is_gone = state.is_some_and(|state| state.node_order.iter().all(|member| names.contains(member)));
-        if is_gone && online.iter().all(|other| self.site.hosts[*other].versions.installed_id == Some(id)) {
+        if is_gone && (is_installed || is_replaced) {
             return Some(hearth_controller::node_change_reply(change, names, waited.as_millis() as u64));
         }
         (waited >= INSTALL_TIMEOUT)
