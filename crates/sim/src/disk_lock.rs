@@ -3,7 +3,7 @@
 //!
 //! The locking protocol is the daemon's real code, `hearth_slots::DiskLock`.
 
-use crate::disk_state::{LockThread, PathMode};
+use crate::disk_state::{LockThread, PathMode, SharedDisk};
 use crate::layout::ms;
 use crate::mutant::Mutant;
 use crate::queue::SimEvent;
@@ -157,7 +157,7 @@ fn acquire_without_recheck(
     name: &NodeName,
     found_free: bool,
 ) -> Result<Option<DiskLockHolder>, DiskError> {
-    let offset_of = |slot: usize| ((1 + slot * 4 + 2) * SECTOR_SIZE) as u64;
+    let offset_of = |slot: usize| SharedDisk::lock_offset(slot) as u64;
     let mut sector = [0; SECTOR_SIZE];
     if found_free {
         let proposal = Some(LockProposal { node: name.clone(), epoch: 0 });

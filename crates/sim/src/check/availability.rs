@@ -39,8 +39,6 @@ pub struct AvailabilityChecker {
     is_fencing_suspended: bool,
     /// The boot in which each node has joined the cluster, and so has acquired the right to fence (R-PAIR-3).
     joined_in_boot: BTreeMap<usize, u64>,
-    /// The node that has taken the disk lock since both nodes were last in contact. It keeps the lock while it is off.
-    lock_holder: Option<usize>,
 }
 
 impl Checker for AvailabilityChecker {
@@ -61,7 +59,6 @@ impl Checker for AvailabilityChecker {
             Observation::Event { node, event } => match &*event.name {
                 "confirmed" | "epoch-began" => _ = self.joined_in_boot.insert(*node, site.hosts[*node].boots),
                 "gives-way" => _ = self.joined_in_boot.remove(node),
-                "claimed" => self.lock_holder = Some(*node),
                 _ => {}
             },
             Observation::Deadline { .. } if site.now >= self.next_check_at => {
@@ -83,9 +80,7 @@ impl AvailabilityChecker {
         if std::mem::replace(&mut self.powered_nodes, up.clone()) != up {
             self.down_since.clear();
         }
-        if (self.lock_holder.is_some() || self.is_fencing_suspended) && is_cluster_stable(site) {
-            (self.lock_holder, self.is_fencing_suspended) = (None, false);
-        }
+        self.is_fencing_suspended = self.is_fencing_suspended && !is_cluster_stable(site);
         self.is_fencing_suspended |= !self.duplicated_nodes.is_empty();
 
         let Some(first) = up.first().map(|node| &site.hosts[*node]) else { return self.down_since.clear() };
@@ -193,7 +188,9 @@ impl AvailabilityChecker {
     fn must_wait_for_operator(&self, site: &Site, survivor: usize, down: &[usize]) -> bool {
         let has_joined = self.joined_in_boot.get(&survivor) == Some(&site.hosts[survivor].boots);
         let lacks_right = site.is_pair() && site.layout.is_fenced() && (!has_joined || self.is_fencing_suspended);
-        lacks_right || self.lock_holder.is_some_and(|holder| down.contains(&holder))
+        // A node keeps the disk lock while it is off.
+        let holder = site.shared_disk.lock_holder().filter(|_| site.is_pair() && site.layout.tiebreaker_disk);
+        lacks_right || down.iter().any(|node| holder.as_ref() == Some(&site.layout.names[*node]))
     }
 }
 
