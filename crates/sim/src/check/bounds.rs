@@ -28,6 +28,8 @@ const WRITES_PER_ITEM: u32 = 6;
 const FOUNDING_WRITES: u32 = 50;
 /// The most lines in a log.
 const LOG_LINES_MAX: usize = 2000;
+/// The most lines for each group, if that is more. The daemon rewrites the state file after three lines for each group.
+const LOG_LINES_PER_GROUP: usize = 4;
 /// The largest size of a state file.
 const STATE_BYTES_MAX: usize = 4 << 20;
 /// The number of deadlines at one instant that indicates a spinning timer.
@@ -117,7 +119,8 @@ impl Checker for BoundsChecker {
             Observation::Written { node } => {
                 let disk = &site.hosts[*node].disk;
                 let is_state_too_large = disk.state.as_ref().is_some_and(|state| state.len() > STATE_BYTES_MAX);
-                if disk.log.len() > LOG_LINES_MAX || is_state_too_large {
+                let groups = site.layout.variants.iter().map(Vec::len).max().unwrap_or(0);
+                if disk.log.len() > LOG_LINES_MAX.max(LOG_LINES_PER_GROUP * groups) || is_state_too_large {
                     reporter.report(format!("the state of {} grows without bound", site.name(*node)));
                 }
             }
