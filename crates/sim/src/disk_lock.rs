@@ -3,7 +3,7 @@
 //!
 //! The locking protocol is the daemon's real code, `hearth_slots::DiskLock`.
 
-use crate::disk_state::{LockThread, PathMode, SharedDisk};
+use crate::disk_state::{LockThread, PathMode};
 use crate::layout::ms;
 use crate::mutant::Mutant;
 use crate::queue::SimEvent;
@@ -106,15 +106,19 @@ impl Simulator {
         path: PathMode,
         now: Timestamp,
     ) -> Option<(u64, Result<Option<LockOutcome>, String>)> {
-        let is_racy = self.site.mutant == Some(Mutant::LocksAfterOneRead);
+        let mutant = self.site.mutant;
         let thread = self.site.hosts[node].slot.lock_thread.as_mut()?;
         let (number, request) = thread.attempt.clone()?;
         let wall_ms = now.0 / 1_000_000;
         let disk = &mut self.site.shared_disk;
 
+        let should_hold = matches!(request, DiskLockRequest::Hold { .. });
         let result = match path {
             PathMode::Broken => thread.lock.step(&mut BrokenPath, &request, wall_ms, || now),
-            _ if is_racy && matches!(request, DiskLockRequest::Hold { .. }) => {
+            _ if mutant == Some(Mutant::KeepsDiskLock) && !should_hold => {
+                thread.lock.step(&mut disk.clone(), &request, wall_ms, || now)
+            }
+            _ if mutant == Some(Mutant::LocksAfterOneRead) && should_hold => {
                 let found = acquire_without_recheck(disk, node, &self.site.layout.names[node], thread.found_free);
                 thread.found_free = found == Ok(None);
                 found.map(|found| found.map(|holder| LockOutcome { read_began_at: now, term: 0, holder }))
@@ -157,7 +161,7 @@ fn acquire_without_recheck(
     name: &NodeName,
     found_free: bool,
 ) -> Result<Option<DiskLockHolder>, DiskError> {
-    let offset_of = |slot: usize| SharedDisk::lock_offset(slot) as u64;
+    let offset_of = |slot: usize| hearth_slots::lock_offset(slot as u16);
     let mut sector = [0; SECTOR_SIZE];
     if found_free {
         let proposal = Some(LockProposal { node: name.clone(), epoch: 0 });

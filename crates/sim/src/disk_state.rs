@@ -64,20 +64,24 @@ impl SharedDisk {
         disk
     }
 
-    /// Returns the offset of the block in which the owner of `slot` votes on the disk lock.
-    pub(crate) fn lock_offset(slot: usize) -> usize {
-        (1 + slot * 4 + 2) * hearth_slots::SECTOR_SIZE
-    }
-
-    /// Returns the node with the latest vote in the current term of the disk lock. The other node cannot get the lock, even
-    /// if the vote's author has lost power before it learned the result.
-    pub(crate) fn lock_holder(&self) -> Option<NodeName> {
+    /// Returns the latest vote in the current term of the disk lock. The other node cannot get the lock, even if the vote's
+    /// author has lost power before it learned the result.
+    pub fn lock_vote(&self) -> Option<LockVote> {
         let decode = |slot: u16| {
-            let bytes = self.0.get(Self::lock_offset(slot.into())..)?.get(..hearth_slots::SECTOR_SIZE)?;
+            let bytes = self.0.get(hearth_slots::lock_offset(slot) as usize..)?.get(..hearth_slots::SECTOR_SIZE)?;
             hearth_slots::LockBlock::decode(bytes, [1; 16], slot).ok()
         };
-        Some((0..2).filter_map(decode).max_by_key(|block| (block.term, block.voted_round))?.proposal?.node)
+        let block = (0..2).filter_map(decode).max_by_key(|block| (block.term, block.voted_round))?;
+        Some(LockVote { holder: block.proposal?.node, term: block.term })
     }
+}
+
+/// A vote on the disk lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LockVote {
+    /// The node that gets the lock.
+    pub holder: NodeName,
+    term: u64,
 }
 
 impl BlockDevice for SharedDisk {

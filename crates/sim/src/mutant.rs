@@ -83,6 +83,8 @@ pub enum Mutant {
     FakesSlotReads,
     /// A node takes the disk lock after a single read that found it free.
     LocksAfterOneRead,
+    /// The release of the disk lock never reaches the disk.
+    KeepsDiskLock,
     /// A failed stop blocks its resource, because a node that is still reachable is never fenced.
     NeverFencesFailedStop,
     /// Every quarantine of a flapping node or resource is released at once.

@@ -26,7 +26,8 @@ pub(crate) fn mailbox_offset(slot: u16) -> u64 {
     status_offset(slot) + SECTOR_SIZE as u64
 }
 
-pub(crate) fn lock_offset(slot: u16) -> u64 {
+/// Returns the byte offset of the block in which the owner of `slot` votes on the disk lock.
+pub fn lock_offset(slot: u16) -> u64 {
     status_offset(slot) + 2 * SECTOR_SIZE as u64
 }
 

@@ -43,7 +43,7 @@ pub use device::{BlockDevice, DeviceError};
 pub use disk_lock::{DiskLock, LockOutcome};
 pub use error::DiskError;
 pub use fencer::{DiskFencer, MailboxPoll};
-pub use layout::{DiskContents, SlotContents, add_slot, init_disk, read_disk, required_disk_size};
+pub use layout::{DiskContents, SlotContents, add_slot, init_disk, lock_offset, read_disk, required_disk_size};
 pub use lock_block::{LockBlock, LockProposal};
 pub use packets::PacketBlock;
 pub use pending_fence::time_until_reset;

@@ -7,7 +7,7 @@
 use super::obligations::is_cluster_stable;
 use super::{Checker, Observation, ViolationReporter};
 use crate::act::{Act, SwitchMode};
-use crate::disk_state::PathMode;
+use crate::disk_state::{LockVote, PathMode};
 use crate::layout::{PowerSupplies, ms};
 use crate::site::Site;
 use hearth_types::{GroupId, GroupSpec, REPLICATION_WIRE_VERSION, ResourceKind, ResourceSpec, Timestamp};
@@ -39,6 +39,10 @@ pub struct AvailabilityChecker {
     is_fencing_suspended: bool,
     /// The boot in which each node has joined the cluster, and so has acquired the right to fence (R-PAIR-3).
     joined_in_boot: BTreeMap<usize, u64>,
+    /// The vote whose holder could have released the disk lock at the last check.
+    releasable_vote: Option<LockVote>,
+    /// The vote whose holder could have done so at two checks in a row, which is enough for the disk accesses.
+    obsolete_vote: Option<LockVote>,
 }
 
 impl Checker for AvailabilityChecker {
@@ -59,6 +63,7 @@ impl Checker for AvailabilityChecker {
             Observation::Event { node, event } => match &*event.name {
                 "confirmed" | "epoch-began" => _ = self.joined_in_boot.insert(*node, site.hosts[*node].boots),
                 "gives-way" => _ = self.joined_in_boot.remove(node),
+                "claimed" => self.obsolete_vote = None,
                 _ => {}
             },
             Observation::Deadline { .. } if site.now >= self.next_check_at => {
@@ -82,6 +87,12 @@ impl AvailabilityChecker {
         }
         self.is_fencing_suspended = self.is_fencing_suspended && !is_cluster_stable(site);
         self.is_fencing_suspended |= !self.duplicated_nodes.is_empty();
+        let has_disk = |node: usize| site.hosts[node].slot.path == PathMode::Works;
+        let can_release = |vote: &LockVote| site.layout.node(vote.holder.as_str()).is_some_and(has_disk);
+        let releasable = lock_vote(site).filter(|vote| can_release(vote) && is_cluster_stable(site));
+        if std::mem::replace(&mut self.releasable_vote, releasable.clone()) == releasable && releasable.is_some() {
+            self.obsolete_vote = releasable;
+        }
 
         let Some(first) = up.first().map(|node| &site.hosts[*node]) else { return self.down_since.clear() };
         let groups = &site.layout.variants[first.variant];
@@ -189,9 +200,13 @@ impl AvailabilityChecker {
         let has_joined = self.joined_in_boot.get(&survivor) == Some(&site.hosts[survivor].boots);
         let lacks_right = site.is_pair() && site.layout.is_fenced() && (!has_joined || self.is_fencing_suspended);
         // A node keeps the disk lock while it is off.
-        let holder = site.shared_disk.lock_holder().filter(|_| site.is_pair() && site.layout.tiebreaker_disk);
-        lacks_right || down.iter().any(|node| holder.as_ref() == Some(&site.layout.names[*node]))
+        let vote = lock_vote(site).filter(|vote| self.obsolete_vote.as_ref() != Some(vote));
+        lacks_right || vote.is_some_and(|vote| down.iter().any(|node| vote.holder == site.layout.names[*node]))
     }
+}
+
+fn lock_vote(site: &Site) -> Option<LockVote> {
+    (site.is_pair() && site.layout.tiebreaker_disk).then(|| site.shared_disk.lock_vote()).flatten()
 }
 
 /// Returns true if `node` is a member of a replicated resource's in-sync set, or if nothing keeps the cluster from finding

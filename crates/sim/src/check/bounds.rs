@@ -71,6 +71,11 @@ fn count_in_second(counters: &mut RateCounters, now: Timestamp, node: usize) -> 
     *count
 }
 
+/// Returns the number of groups in the largest configuration.
+fn count_groups(site: &Site) -> usize {
+    site.layout.variants.iter().map(Vec::len).max().unwrap_or(0)
+}
+
 /// Returns true when `count` first exceeds `limit`, and again at each multiple of `limit`.
 ///
 /// A simulation in an endless loop therefore soon reaches the maximum number of violations and ends. A simulation that
@@ -97,7 +102,7 @@ impl Checker for BoundsChecker {
                 let nodes = site.hosts.len() as u32;
                 let keepalive_factor =
                     (ms(50).as_micros() / site.layout.timing.keepalive.as_micros().max(1)).max(1) as u32;
-                let groups = site.layout.variants.iter().map(Vec::len).max().unwrap_or(0) as u32;
+                let groups = count_groups(site) as u32;
 
                 let inputs_max =
                     (INPUTS_PER_SECOND_MAX * keepalive_factor * nodes * nodes).max(INPUTS_PER_GROUP * groups);
@@ -119,8 +124,7 @@ impl Checker for BoundsChecker {
             Observation::Written { node } => {
                 let disk = &site.hosts[*node].disk;
                 let is_state_too_large = disk.state.as_ref().is_some_and(|state| state.len() > STATE_BYTES_MAX);
-                let groups = site.layout.variants.iter().map(Vec::len).max().unwrap_or(0);
-                if disk.log.len() > LOG_LINES_MAX.max(LOG_LINES_PER_GROUP * groups) || is_state_too_large {
+                if disk.log.len() > LOG_LINES_MAX.max(LOG_LINES_PER_GROUP * count_groups(site)) || is_state_too_large {
                     reporter.report(format!("the state of {} grows without bound", site.name(*node)));
                 }
             }

@@ -62,6 +62,51 @@ fn a_lock_acquired_with_a_single_read_causes_two_owners() {
     assert!(has_two_owners(&world), "the mutant was not detected: {:?}", world.violations);
 }
 
+/// The node may have learned that it has the lock, so its peer cannot tell whether it is still running resources.
+#[test]
+fn the_vote_of_a_node_that_then_loses_power_keeps_the_peer_from_taking_over() {
+    let mut world = start_pair(1, None, None);
+    world.act(&Act::Split(vec![A]));
+    assert!(world.run_until(world.site.now + ms(4000), |site| site.shared_disk.lock_vote().is_some()));
+    let holder =
+        world.site.shared_disk.lock_vote().and_then(|vote| world.site.layout.node(vote.holder.as_str())).unwrap();
+    assert!(world.site.hosts[holder].events.iter().all(|logged| logged.event.name != "claimed"));
+
+    world.act(&Act::PowerOff(holder));
+    world.act(&Act::Heal);
+    world.run(ms(10_000));
+    assert_eq!((address_counts(&world), &world.violations[..]), ([0, 0], &[][..]));
+}
+
+#[test]
+fn a_node_that_loses_the_disk_before_it_has_released_the_lock_keeps_it() {
+    let mut world = start_pair(1, None, None);
+    world.act(&Act::PowerOff(A));
+    world.run(ms(4000));
+    for act in [Act::Start(A), Act::Path(B, PathMode::Broken)] {
+        world.act(&act);
+    }
+    world.run(ms(4000));
+    world.act(&Act::PowerOff(B));
+    world.run(ms(10_000));
+    assert_eq!((address_counts(&world), &world.violations[..]), ([0, 0], &[][..]));
+}
+
+/// Harm: a node keeps the lock from an earlier failover, so its own failure leaves the groups nowhere.
+#[test]
+fn the_lock_is_released_when_the_peer_returns() {
+    for mutant in [None, Some(Mutant::KeepsDiskLock)] {
+        let mut world = start_pair(1, None, mutant);
+        for act in [Act::PowerOff(A), Act::Start(A), Act::PowerOff(B)] {
+            world.act(&act);
+            world.run(ms(8000));
+        }
+        let is_reported = world.violations.iter().any(|violation| violation.checker == "never nowhere");
+        let expected = if mutant.is_some() { ([0, 0], true) } else { ([2, 0], false) };
+        assert_eq!((address_counts(&world), is_reported), expected, "{:?}", world.violations);
+    }
+}
+
 #[test]
 fn a_disk_failure_does_not_affect_a_connected_pair() {
     for path in [PathMode::Hangs, PathMode::Broken] {
