@@ -150,6 +150,26 @@ fn the_end_of_a_split_between_many_nodes_interrupts_nothing() {
     cluster.assert_max_gap(0);
 }
 
+/// Harm: a large cluster retransmits less often, and each lost segment of a failover then costs so much that clients wait
+/// far longer than the deadtime.
+#[test]
+fn packet_loss_barely_delays_a_failover_among_many_nodes() {
+    for offset in 0..4 {
+        let mut cluster = TestCluster::new(16, vec![group(&["a"], vec![address(IP)])]);
+        cluster.outputs = None;
+        cluster.start_all();
+        run_until_healthy(&mut cluster, ms(5000), "formed");
+        cluster.run(ms(1500 + 13 * offset));
+
+        cluster.restart_measurement();
+        (0..2).for_each(|link| cluster.act(&Act::Loss { link, permille: 200 }));
+        cluster.power_off(A);
+        cluster.wait_for(ms(2000), "the failover", |it| it.owner().is_some());
+        let deadtime = cluster.site.layout.timing.deadtime;
+        cluster.assert_max_gap(deadtime.as_millis() as u64 + 300);
+    }
+}
+
 /// Harm: nodes that join or lack a lease respond to each other at the speed of the network, and the load starves the
 /// services on all nodes.
 #[test]

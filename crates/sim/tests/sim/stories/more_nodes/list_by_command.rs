@@ -48,6 +48,23 @@ fn node_add_on_one_node_updates_all_nodes() {
     }
 }
 
+/// Harm: two operators add the same node at once, and one of the commands hangs until its timeout.
+#[test]
+fn concurrent_additions_of_a_node_both_end_at_once() {
+    for delay in (0..100).step_by(5) {
+        let mut cluster = start_cluster(4, 3);
+        let first = cluster.request(B, node_add_request("d"));
+        cluster.run(ms(delay));
+        let tokens = [first, cluster.request(C, node_add_request("d"))];
+        cluster.wait_for(ms(3000), "both commands end", |it| tokens.iter().all(|token| it.reply_for(*token).is_some()));
+
+        cluster.run(ms(1000));
+        assert!(tokens.iter().any(|token| matches!(cluster.reply_for(*token), Some(Reply::Done { .. }))), "{delay}");
+        assert!((0..3).all(|node| cluster.configured_nodes(node) == first_node_names(4)), "{}", cluster.report());
+        cluster.assert_max_gap(0);
+    }
+}
+
 /// R-LEAVE-1, R-LEDGER-4: the removed node first shuts down cleanly, whatever its role. Its resources move, and no
 /// others are affected.
 #[test]
