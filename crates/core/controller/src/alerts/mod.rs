@@ -1,8 +1,8 @@
 //! Sends alerts: decides which node sends each one, limits their rate, and reports the results.
 //!
-//! The DC alerts about decided entries. The other nodes keep such an alert for as long as a script may run, and the
-//! next DC sends the alerts that its predecessor may have lost, because a duplicate is better than a missing alert. A
-//! node alerts by itself about facts that only it knows.
+//! The DC alerts about decided entries. The other nodes keep such an alert while the DC's rate limit delays it and a
+//! script may be running. The next DC sends the alerts that its predecessor may have lost, because a duplicate is better
+//! than a missing alert. A node alerts by itself about facts that only it knows.
 
 pub(crate) mod triggers;
 
@@ -10,7 +10,7 @@ use crate::alerts::triggers::alert_undecided_losses;
 use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::effects::alert::{Alert, AlertKind};
-use crate::effects::alert_queue::{AlertDelivery, AlertTest, Alerts, KeptAlert};
+use crate::effects::alert_queue::{AlertDelivery, AlertSender, AlertTest, Alerts};
 use crate::effects::{Effects, refused};
 use crate::{Output, Severity};
 use hearth_api::Reply;
@@ -81,6 +81,8 @@ pub(crate) fn alert_decided_entry(
     let alert = new_alert(cluster, now, kind, node, text);
     let dc = cluster.known_dc();
     if dc.as_ref() == Some(cluster.local()) {
+        // The predecessor's alerts are older, and must arrive first.
+        take_over_alerts(alerts, cluster, now);
         return alerts.enqueue_alert(now, alert);
     }
 
@@ -89,30 +91,21 @@ pub(crate) fn alert_decided_entry(
         (dc, incarnation)
     };
     let sender = dc.map(with_incarnation);
-    alerts.keep_for_dc_failure(alert, sender);
+    alerts.keep_for_dc_failure(now, alert, sender);
 }
 
-/// Handles the alerts that this node has kept in case the DC fails. If this node has become the DC, queues those that
-/// the previous DC may not have sent before it died. Otherwise, discards the expired ones.
+/// Discards the expired alerts that this node has kept in case the DC fails. If this node has become the DC, queues those
+/// that the previous DC may not have sent before it died.
 fn take_over_alerts(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp) {
-    if alerts.kept.is_empty() {
-        return;
-    }
     // After this time, the DC's scripts have finished or timed out, and its death would have been detected.
     let settings = &cluster.config().cluster;
-    let kept_for = settings.alerts.timeout.saturating_add(settings.timing.deadtime * 2);
-    if !cluster.is_dc() {
-        alerts.kept.retain(|kept| now.since(kept.alert.at) < kept_for);
-        return;
-    }
-
-    for KeptAlert { alert, sender } in std::mem::take(&mut alerts.kept) {
-        let is_sender_alive = sender.is_some_and(|(dc, incarnation)| {
-            cluster.members().peer(&dc).is_some_and(|peer| peer.is_alive() && peer.incarnation == incarnation)
+    alerts.expire_kept_alerts(now, settings.alerts.timeout.saturating_add(settings.timing.deadtime * 2));
+    if cluster.is_dc() {
+        alerts.take_over_alerts(now, |sender: &AlertSender| {
+            sender.as_ref().is_some_and(|(dc, incarnation)| {
+                cluster.members().peer(dc).is_some_and(|peer| peer.is_alive() && peer.incarnation == *incarnation)
+            })
         });
-        if !is_sender_alive && now.since(alert.at) < kept_for {
-            alerts.enqueue_alert(now, Alert { may_be_duplicate: true, ..alert });
-        }
     }
 }
 

@@ -18,12 +18,16 @@ const MAX_KEPT_ALERTS: usize = 64;
 const MAX_ALERT_BURST: usize = 3;
 pub(super) const RATE_LIMIT_WINDOW: Duration = Duration::from_secs(600);
 
+/// The DC at the time of an alert and its incarnation, or `None` if there was no DC.
+pub(crate) type AlertSender = Option<(NodeName, Option<Incarnation>)>;
+
 /// An alert that the DC should send. This node keeps it in case the DC dies.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct KeptAlert {
-    pub alert: Alert,
-    /// The DC at that time and its incarnation, or `None` if there was no DC.
-    pub sender: Option<(NodeName, Option<Incarnation>)>,
+    alert: Alert,
+    sender: AlertSender,
+    /// The time at which the sender's rate limit has let the alert pass.
+    due_at: Timestamp,
 }
 
 /// The rate limit of one series of alerts.
@@ -56,6 +60,12 @@ impl AlertSeries {
     fn due_at(&self) -> Option<Timestamp> {
         self.waiting.as_ref()?;
         Some(self.sent.front().map_or(Timestamp::ZERO, |at| *at + RATE_LIMIT_WINDOW))
+    }
+
+    /// Forgets old send times, and returns true if the series still limits or delays an alert.
+    fn is_in_use(&mut self, now: Timestamp) -> bool {
+        self.expire_send_times(now);
+        self.waiting.is_some() || !self.sent.is_empty()
     }
 
     /// Returns the waiting alert if the rate limit now allows it.
@@ -93,8 +103,10 @@ pub(crate) struct Alerts {
     pub sequence: u64,
     /// The alerts that will be sent with the current input.
     pub ready: Vec<Alert>,
-    pub kept: VecDeque<KeptAlert>,
-    pub series: BTreeMap<String, AlertSeries>,
+    kept: VecDeque<KeptAlert>,
+    series: BTreeMap<String, AlertSeries>,
+    /// This node's copies of the series that another node sends, with the alerts that its rate limit is delaying.
+    remote_series: BTreeMap<String, (AlertSender, AlertSeries)>,
     pub deliveries: BTreeMap<AlertId, AlertDelivery>,
     pub tests: Vec<AlertTest>,
     pub history: AlertHistory,
@@ -112,29 +124,59 @@ impl Alerts {
     }
 
     pub(crate) fn enqueue_alert(&mut self, now: Timestamp, alert: Alert) {
-        let admitted = self.series.entry(alert.series_key()).or_default().admit_alert(now, alert);
+        let key = alert.series_key();
+        // An older alert that arrived after this one would report the wrong final state.
+        self.remote_series.remove(&key);
+        self.kept.retain(|kept| kept.alert.series_key() != key);
+        let admitted = self.series.entry(key).or_default().admit_alert(now, alert);
         self.ready.extend(admitted);
     }
 
-    pub(crate) fn keep_for_dc_failure(&mut self, alert: Alert, sender: Option<(NodeName, Option<Incarnation>)>) {
-        if self.kept.len() == MAX_KEPT_ALERTS {
-            self.kept.pop_front();
+    /// Keeps an alert that `sender` should send. It supersedes the delayed alerts of its series.
+    pub(crate) fn keep_for_dc_failure(&mut self, now: Timestamp, alert: Alert, sender: AlertSender) {
+        let key = alert.series_key();
+        if let Some(series) = self.series.get_mut(&key) {
+            (series.waiting, series.suppressed) = (None, 0);
         }
-        self.kept.push_back(KeptAlert { alert, sender });
+        let remote = self.remote_series.entry(key).or_default();
+        if remote.0 != sender {
+            *remote = (sender.clone(), AlertSeries::default());
+        }
+        self.kept.extend(remote.1.admit_alert(now, alert).map(|alert| KeptAlert { alert, sender, due_at: now }));
+        self.kept.drain(..self.kept.len().saturating_sub(MAX_KEPT_ALERTS));
+    }
+
+    /// Discards the kept alerts that their sender should have delivered within `delivery_time`.
+    pub(crate) fn expire_kept_alerts(&mut self, now: Timestamp, delivery_time: Duration) {
+        self.kept.retain(|kept| now.since(kept.due_at) < delivery_time);
+    }
+
+    /// Queues the alerts that a dead sender may not have sent. Only the DC should call this.
+    pub(crate) fn take_over_alerts(&mut self, now: Timestamp, is_alive: impl Fn(&AlertSender) -> bool) {
+        let kept = self.kept.drain(..).filter(|kept| !is_alive(&kept.sender)).map(|kept| kept.alert);
+        let abandoned = self.remote_series.extract_if(.., |_, (sender, _)| !is_alive(sender));
+        let delayed = abandoned.filter_map(|(_, (_, series))| series.waiting);
+        for alert in Vec::from_iter(kept.chain(delayed)) {
+            self.enqueue_alert(now, Alert { may_be_duplicate: true, ..alert });
+        }
     }
 
     /// Marks the waiting alerts that are due as ready, and drops the series that are no longer needed.
     pub(crate) fn release_due_alerts(&mut self, now: Timestamp) {
         let due = self.series.values_mut().filter_map(|series| series.release_waiting_alert(now));
         self.ready.extend(due);
-        self.series.retain(|_, series| {
-            series.expire_send_times(now);
-            series.waiting.is_some() || !series.sent.is_empty()
+        self.series.retain(|_, series| series.is_in_use(now));
+
+        self.remote_series.retain(|_, (sender, series)| {
+            let due = series.release_waiting_alert(now);
+            self.kept.extend(due.map(|alert| KeptAlert { alert, sender: sender.clone(), due_at: now }));
+            series.is_in_use(now)
         });
     }
 
     pub(crate) fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        let waiting = self.series.values().filter_map(AlertSeries::due_at);
+        let remote = self.remote_series.values().map(|(_, series)| series);
+        let waiting = self.series.values().chain(remote).filter_map(AlertSeries::due_at);
         waiting.chain(self.history.next_deadline()).filter(|at| *at > now).min()
     }
 
@@ -231,11 +273,34 @@ mod tests {
         assert_eq!(texts(&mut alerts), [("again".into(), 0)]);
     }
 
+    /// Harm: this node has delayed an alert while it was the DC, and sends it after the next DC has reported a newer state.
+    #[test]
+    fn a_delayed_alert_is_dropped_when_another_node_sends_a_newer_one() {
+        let (mut alerts, now) = (Alerts::default(), Timestamp::ZERO);
+        (0..4).for_each(|_| alerts.enqueue_alert(now, test_alert("old")));
+        alerts.keep_for_dc_failure(now, test_alert("new"), Some(("c".into(), None)));
+        alerts.release_due_alerts(now + RATE_LIMIT_WINDOW);
+        assert_eq!(alerts.ready.len(), MAX_ALERT_BURST);
+    }
+
+    /// Harm: the same happens with an alert that a dead DC has delayed.
+    #[test]
+    fn a_delayed_alert_is_not_taken_over_after_a_newer_one() {
+        let (mut alerts, now) = (Alerts::default(), Timestamp::ZERO);
+        (0..4).for_each(|_| alerts.keep_for_dc_failure(now, test_alert("old"), None));
+        alerts.enqueue_alert(now, test_alert("new"));
+        alerts.take_over_alerts(now, |_| false);
+        assert_eq!(alerts.ready.last().map(|alert| &*alert.text), Some("new"));
+    }
+
     /// Harm: the alerts that another node should send pile up without limit.
     #[test]
     fn kept_alerts_are_bounded() {
         let mut alerts = Alerts::default();
-        (0..1000).for_each(|number| alerts.keep_for_dc_failure(test_alert(&format!("{number}")), None));
+        for number in 0..1000 {
+            let alert = Alert { node: format!("n{number}").as_str().into(), ..test_alert(&format!("{number}")) };
+            alerts.keep_for_dc_failure(Timestamp::ZERO, alert, None);
+        }
         assert_eq!(alerts.kept.len(), MAX_KEPT_ALERTS);
         assert_eq!(alerts.kept[0].alert.text, (1000 - MAX_KEPT_ALERTS).to_string());
     }

@@ -10,6 +10,7 @@ mod script;
 
 mod absent_peer;
 mod agreed_graph;
+mod alerts;
 mod boots;
 mod clock;
 mod crowd;
