@@ -110,6 +110,25 @@ scene_keepalived_late() {
     within 15 "keepalived follows its own file" only_on web2 web1 $FIRST
 }
 
+# keepalived would leave the addresses off for its startup delay. Its start on web1 is slow, but in time.
+scene_keepalived_delayed() {
+    local name
+    start_keepalived "$@"
+    for name in web1 web2; do
+        on $name sed -i 's/script_user root/&\n    vrrp_startup_delay 20/' /etc/keepalived/keepalived.conf
+        on $name systemctl reload keepalived
+    done
+    desk migrate --yes web1 web2
+    watch_owners $FIRST $SECOND
+    before_start keepalived "sleep 0.7"
+    begin_pings $FIRST $SECOND
+    desk migrate --undo --yes web1 web2
+    is_spread || fail "an address is missing after the undo"
+    end_pings "the undo" 600
+    require_one_owner "an undo with a startup delay"
+    undo_with_late_start keepalived 8
+}
+
 # The owner of the first address is not its preferred node.
 scene_keepalived_elsewhere() {
     hosts "$@" web1 web2

@@ -248,15 +248,13 @@ fn read_instance<'a>(
         check.statement.add_finding(ImportVerdict::Same, text);
     }
 
-    let adverts = statement.consume_last("down_timer_adverts").or(node.global_setting("vrrp_down_timer_adverts"));
-    let interval = statement.consume_last("advert_int").and_then(super::seconds).unwrap_or(1.0);
     let source = statement.consume_last("unicast_src_ip").or(statement.consume_last("mcast_src_ip"));
     let vrrp = VrrpInstance {
         statement,
         router_id: (router_id, resources.addresses.first().is_some_and(|(ip, _)| ip.is_ipv6())),
         priority,
         interface: names.rename(interface).to_owned(),
-        dead_time: interval * adverts.and_then(super::seconds).unwrap_or(3.0),
+        dead_time: node.dead_time(statement),
         source: source.and_then(|setting| parse_host(setting, 1)),
         peers: statement.consume_entries("unicast_peer").filter_map(|entry| parse_host(entry, 0)).collect(),
     };

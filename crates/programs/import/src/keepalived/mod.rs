@@ -26,6 +26,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::path::Path;
+use std::time::Duration;
+
+/// Three times VRRP's longest interval between adverts, in seconds.
+const MAX_DEAD_TIME: f64 = 765.0;
 
 /// A node, with its parsed keepalived.conf.
 pub struct KeepalivedNode {
@@ -71,6 +75,19 @@ impl KeepalivedNode {
             entries.filter_map(|entry| entry.keyword().split('/').next()?.parse().ok()).collect()
         };
         self.root.children_named("vrrp_instance").map(|instance| (instance.token(1), addresses(instance))).collect()
+    }
+
+    /// Returns the shortest silence after which a backup takes over an instance.
+    pub fn shortest_dead_time(&self) -> Duration {
+        let dead_times = self.root.children_named("vrrp_instance").map(|instance| self.dead_time(instance));
+        Duration::from_secs_f64(dead_times.fold(MAX_DEAD_TIME, f64::min))
+    }
+
+    /// Returns the silence after which a backup takes over a `vrrp_instance`, in seconds.
+    fn dead_time(&self, instance: &Statement) -> f64 {
+        let adverts = instance.consume_last("down_timer_adverts").or(self.global_setting("vrrp_down_timer_adverts"));
+        let interval = instance.consume_last("advert_int").and_then(seconds).unwrap_or(1.0);
+        interval * adverts.and_then(seconds).unwrap_or(3.0)
     }
 
     /// Returns what is known about the command of a statement that names a program.
@@ -290,7 +307,7 @@ fn build_ha_cf(
 
     let groups = || merged_groups.iter().flatten().map(|member| member.group);
     let instances = || groups().flat_map(|group| &group.instances);
-    let dead_time = instances().map(|instance| instance.dead_time).fold(765.0, f64::min).max(0.2);
+    let dead_time = instances().map(|instance| instance.dead_time).fold(MAX_DEAD_TIME, f64::min).max(0.2);
     let _ = writeln!(text, "deadtime {}ms", (dead_time * 1000.0).round());
 
     let global_times = |keyword| nodes.iter().filter_map(move |node| node.global_setting(keyword)).filter_map(seconds);

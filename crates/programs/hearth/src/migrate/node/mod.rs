@@ -190,7 +190,7 @@ impl MigrationHelper<'_> {
         let (config, from) = self.config_and_manager()?;
         // A peer that has just started takes over after `initdead`. Pacemaker does not, because it is in maintenance.
         let deadline = match armed_until.filter(|_| *from != OldManager::Pacemaker) {
-            Some(at) => at + config.cluster.timing.initdead / 2,
+            Some(at) => at + old_manager::takeover_timers(*from, config)?.initdead / 2,
             None => Instant::now() + START_TIMEOUT,
         };
         old_manager::start_old_manager(*from, deadline)?;
@@ -283,7 +283,7 @@ impl MigrationHelper<'_> {
             HelperRequest::KillHearthd => self.leave()?,
             HelperRequest::Arm => {
                 let (config, from) = self.config_and_manager()?;
-                let deadline = Instant::now() + config.cluster.timing.deadtime / 3;
+                let deadline = Instant::now() + old_manager::takeover_timers(*from, config)?.deadtime / 3;
                 // A daemon that is already running manages its node's resources itself.
                 self.pending_fallback = (!old_manager::is_running(*from)).then_some((deadline, Fallback::Release));
             }

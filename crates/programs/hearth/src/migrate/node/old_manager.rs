@@ -4,7 +4,7 @@ use super::files::{KEEP_CHILDREN_DROP_IN, NEVER_START_DROP_IN};
 use super::{agent_state, files, handover, loopback, stand_in, system};
 use crate::migrate::protocol::OldManager;
 use anyhow::{Context, anyhow, bail};
-use hearth_config::Config;
+use hearth_config::{Config, Timing};
 use hearth_import::{LocalFiles, Statement, keepalived};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -36,6 +36,17 @@ pub(super) fn is_running(manager: OldManager) -> bool {
 pub(super) fn read_keepalived_conf() -> anyhow::Result<keepalived::KeepalivedNode> {
     let path = files::read_progress()?.context("no migration has begun here")?.keepalived_conf;
     keepalived::KeepalivedNode::read(&system::host_name(), &path, &mut LocalFiles)
+}
+
+/// Returns the timers with which the old manager will take over after an undo. keepalived does not follow ha.cf, and
+/// starts without its delay.
+pub(super) fn takeover_timers(from: OldManager, config: &Config) -> anyhow::Result<Timing> {
+    let mut timing = config.cluster.timing;
+    if from == OldManager::Keepalived {
+        timing.deadtime = read_keepalived_conf()?.shortest_dead_time();
+        timing.initdead = timing.deadtime;
+    }
+    Ok(timing)
 }
 
 /// Prevents the manager from starting, and prevents systemd from stopping its resources when its units end.
@@ -190,8 +201,8 @@ fn await_master(unit: &str, deadline: Instant) -> bool {
     })
 }
 
-/// Writes a block of keepalived.conf in which the instances selected by `is_held` are address owners. Tracking and
-/// notifications are omitted.
+/// Writes a block of keepalived.conf in which the instances selected by `is_held` are address owners. Tracking,
+/// notifications and the delay at the start are omitted.
 fn write_as_address_owner(block: &Statement, is_held: &dyn Fn(&str) -> bool, text: &mut String) {
     let is_owner = block.keyword() == "vrrp_instance" && is_held(block.token(1));
     if is_owner {
@@ -202,7 +213,7 @@ fn write_as_address_owner(block: &Statement, is_held: &dyn Fn(&str) -> bool, tex
         let keyword = statement.keyword();
         let is_replaced = block.keyword() == "vrrp_instance"
             && (keyword == "state" || (is_owner && ["priority", "nopreempt", "preempt_delay"].contains(&keyword)));
-        let omitted_prefixes = ["$", "@", "include", "track_", "notify", "smtp_alert"];
+        let omitted_prefixes = ["$", "@", "include", "track_", "notify", "smtp_alert", "vrrp_startup_delay"];
         if is_replaced || omitted_prefixes.iter().any(|prefix| keyword.starts_with(prefix)) {
             continue;
         }
