@@ -19,17 +19,24 @@ fn is_data_started(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> 
     group.resources.iter().any(|member| member.holds_data() && state.is_started(&member.id, node))
 }
 
+/// Returns the node that was using the data of `group`, if it is not a member now. This runs for each group in every
+/// decision, so its cost must not grow with the number of absent nodes.
+fn absent_data_owner<'a>(state: &'a ClusterState, group: &'a GroupSpec) -> Option<&'a NodeName> {
+    let flagged = group.resources.iter().filter(|spec| spec.holds_data()).flat_map(|spec| state.active_nodes(&spec.id));
+    // A flag without a report only records a doubt about the node.
+    let has_reported =
+        |node: &NodeName| group.resources.iter().any(|it| state.states.contains_key(&(it.id.clone(), node.clone())));
+    flagged.filter(|node| state.nodes.contains_key(*node) && !state.is_admitted(node) && has_reported(node)).max()
+}
+
 impl Cluster {
     /// Notes the groups whose data was in use on a node when it was lost, and forgets those that no longer wait for it.
     pub(crate) fn track_data_owners(&mut self, now: Timestamp, is_confirmed: bool) {
         let mut owners = std::mem::take(&mut self.data_owners);
         let Some(state) = self.cluster_state() else { return };
-        for node in state.nodes.keys().filter(|node| !state.is_admitted(node)) {
-            // A flag without a report only records a doubt about the node.
-            let was_used = |group: &&GroupSpec| {
-                group.resources.iter().any(|member| state.states.contains_key(&(member.id.clone(), node.clone())))
-            };
-            owners.extend(state.data_groups_on(node).filter(was_used).map(|group| (group.id.clone(), node.clone())));
+        if state.nodes.keys().any(|node| !state.is_admitted(node)) {
+            let absent = state.model.groups.iter().filter_map(|group| Some((group, absent_data_owner(state, group)?)));
+            owners.extend(absent.map(|(group, node)| (group.id.clone(), node.clone())));
         }
         if !is_confirmed && self.is_sole_voter() && self.pair_peer().is_some() {
             // This node was the last one to stop. Unlike a file system on a shared disk, other data may exist only here.
