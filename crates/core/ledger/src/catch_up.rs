@@ -41,17 +41,29 @@ impl ReplicatedLog {
         }
     }
 
-    pub(crate) fn apply_received_entries(&mut self, epoch: &EpochName, from: Index, entries: Vec<Entry>) {
+    /// Applies the entries that are new, and asks `sender` for more if its response was full. A restarted learner needs its
+    /// whole epoch again before `deadtime` has passed.
+    pub(crate) fn apply_received_entries(
+        &mut self,
+        sender: &NodeName,
+        epoch: &EpochName,
+        from: Index,
+        entries: Vec<Entry>,
+    ) {
         if self.epoch() != Some(epoch) || (self.paxos.is_none() && !self.is_learner()) {
             return;
         }
 
         self.flush();
+        let (is_full, applied_before) = (entries.len() == MAX_RESPONSE_ENTRIES, self.applied_count);
         for (index, entry) in (from.0..u64::MAX).zip(entries) {
             if self.cluster_state.as_ref().is_some_and(|state| index == state.applied.next().0) {
                 self.applied_count += 1;
                 self.apply_entry(entry.into());
             }
+        }
+        if is_full && self.applied_count > applied_before {
+            self.request_decided(sender);
         }
     }
 }

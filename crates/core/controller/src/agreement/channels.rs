@@ -121,7 +121,10 @@ pub(crate) fn must_drop_message(cluster: &Cluster, peer: &NodeName, message: &Pe
     if matches!(**inner, LogMessage::Join(_) | LogMessage::Diverged { .. } | LogMessage::Resigned { .. }) {
         return false;
     }
-    cluster.rollback().listening || cluster.rolled_back_from(peer).is_some() || has_wrong_identity(cluster, peer, inner)
+    // A restarted learner has no vote either, and must be up to date before the lease of the previous daemon ends.
+    let is_catch_up = matches!(**inner, LogMessage::RequestDecided { .. } | LogMessage::Decided { .. });
+    let must_listen = cluster.rollback().listening && !(is_catch_up && cluster.replica().is_learner());
+    must_listen || cluster.rolled_back_from(peer).is_some() || has_wrong_identity(cluster, peer, inner)
 }
 
 /// Returns true if `message` is a Paxos message, and `peer` does not have the identity of the voter with its name. The

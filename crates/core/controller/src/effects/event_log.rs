@@ -57,6 +57,8 @@ pub(crate) struct EventLog {
     cause: Option<EventId>,
     /// The events that have not been emitted as outputs yet.
     unemitted: Vec<Event>,
+    #[serde(skip)]
+    is_muted: bool,
 }
 
 impl EventLog {
@@ -70,6 +72,9 @@ impl EventLog {
         subject: impl ToString,
         text: String,
     ) -> EventId {
+        if self.is_muted {
+            return EventId(self.last_id);
+        }
         let subject = subject.to_string();
         self.last_id += 1;
         let id = EventId(self.last_id);
@@ -123,6 +128,11 @@ impl EventLog {
         id
     }
 
+    /// Sets whether new events are discarded.
+    pub(crate) fn set_muted(&mut self, is_muted: bool) {
+        self.is_muted = is_muted;
+    }
+
     /// Returns true for an event after which its resource is in a steady state, so that the next event begins another
     /// chain of causes.
     fn ends_cause_chain(&self, id: EventId) -> bool {
@@ -132,7 +142,9 @@ impl EventLog {
 
     /// Attaches a group assignment to the event that was just logged.
     pub(crate) fn attach_assignment(&mut self, assignment: EventAssignment) {
-        if let (Some(unemitted), Some(kept)) = (self.unemitted.last_mut(), self.events.back_mut()) {
+        if !self.is_muted
+            && let (Some(unemitted), Some(kept)) = (self.unemitted.last_mut(), self.events.back_mut())
+        {
             unemitted.assignment = Some(Box::new(assignment));
             *kept = Arc::new(unemitted.clone());
         }

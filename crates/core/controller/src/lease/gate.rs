@@ -193,7 +193,11 @@ impl Lease {
     ) -> Vec<ResourceId> {
         let restored_alone =
             std::mem::replace(&mut self.continuity, Continuity::Unbroken) == Continuity::RestoredWithoutPeer;
-        let Some(state) = cx.cluster.cluster_state().filter(|_| cx.now > self.gate_open_until) else {
+        // The saved state of a learner may be older than a move to it. The previous daemon has kept the gate open until the
+        // end of its lease.
+        let is_outdated = !self.confirmed && cx.cluster.replica().is_learner();
+        let open_until = self.inherited_lease_end.filter(|_| is_outdated).unwrap_or_default().max(self.gate_open_until);
+        let Some(state) = cx.cluster.cluster_state().filter(|_| cx.now > open_until) else {
             return Vec::new();
         };
 
@@ -208,6 +212,7 @@ impl Lease {
             let text = format!("Removed {resource}: it was not reachable here, and another node may have it by now.");
             cx.fx.events.record_cause(cx.now, Severity::Warning, "address-withdrawn", resource, text);
             Arc::make_mut(held).remove(resource);
+            self.inherited_addresses.remove(resource);
         }
         cx.fx.out.push(Output::CloseGate { resources: contested.clone() });
         contested

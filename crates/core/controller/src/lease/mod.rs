@@ -65,6 +65,8 @@ pub(crate) struct Lease {
     last_change_at: Timestamp,
     /// The resources that the previous daemon left running.
     inherited_resources: Vec<StartedResource>,
+    /// The virtual IPs among them that this daemon has not withdrawn.
+    inherited_addresses: BTreeSet<ResourceId>,
     /// The end of the previous daemon's lease. Until then, the address gate may stay open for the resources that it
     /// left running.
     inherited_lease_end: Option<Timestamp>,
@@ -199,7 +201,9 @@ impl Lease {
         confirmed: bool,
     ) -> Lease {
         let inherited_resources = boot_note.started_resources.iter().cloned().collect();
+        let addresses = boot_note.started_resources.iter().filter(|resource| resource.spec.address().is_some());
         Lease {
+            inherited_addresses: addresses.map(|resource| resource.spec.id.clone()).collect(),
             confirmed,
             doubt: TakeoverDoubt::None,
             continuity: Continuity::Unbroken,
@@ -278,11 +282,10 @@ impl Lease {
     /// these include the addresses that the previous daemon left.
     pub(crate) fn held_addresses(&self, resources: &Resources) -> Arc<BTreeSet<ResourceId>> {
         let running = resources.executor().running_addresses();
-        if resources.probes_done() || self.confirmed || self.inherited_resources.is_empty() {
+        if resources.probes_done() || self.confirmed || self.inherited_addresses.is_empty() {
             return running.clone();
         }
-        let inherited = self.inherited_specs().filter(|spec| spec.address().is_some());
-        Arc::new(running.iter().chain(inherited.map(|spec| &spec.id)).cloned().collect())
+        Arc::new(running.union(&self.inherited_addresses).cloned().collect())
     }
 
     /// Updates the list of virtual IPs that were on this node when its carrier returned. Addresses that have since

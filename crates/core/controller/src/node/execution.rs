@@ -243,13 +243,18 @@ impl Node {
 
     /// Returns true if the executor must be given the cluster state.
     ///
-    /// A node without a vote keeps no log, so its saved state can be much older than its assignments. After a restart it waits for
-    /// the current state, for at most `deadtime`. Otherwise it would stop resources that are still assigned to it.
+    /// With an outdated state, the executor would stop resources that are still assigned to this node.
     fn must_send_cluster_state(&self, now: Timestamp) -> bool {
         if self.resources.executor().has_cluster_state() || self.cluster.cluster_state().is_none() {
             return self.fx.state_changed;
         }
-        !(self.cluster.replica().is_learner() && self.lease.awaits_confirmation(&self.cluster, now))
+        !self.is_replaying_epoch(now)
+    }
+
+    /// Returns true while a restarted learner is receiving the entries of its epoch again, for at most `deadtime`. A learner
+    /// keeps no log, so its saved state can be much older than its assignments.
+    pub(super) fn is_replaying_epoch(&self, now: Timestamp) -> bool {
+        self.cluster.replica().is_learner() && self.lease.awaits_confirmation(&self.cluster, now)
     }
 
     /// Carries out an output of the executor. Commands for the local host are passed on to the driver.

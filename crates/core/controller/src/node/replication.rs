@@ -78,7 +78,10 @@ impl Node {
                         self.resources.remember_expired_start(&self.cluster, &entry);
                         self.outages.record_entry(&self.cluster, &self.fx.alerts.history.last_owners, &entry, now);
                     }
+                    // With the present time, the events of old entries would look like a new incident.
+                    self.fx.events.set_muted(self.is_replaying_epoch(now));
                     self.dc.report_applied_entry(context!(self, now), &self.outages, &entry, rejection);
+                    self.fx.events.set_muted(false);
                 }
                 LogOutput::EpochBegan { epoch, voters } => {
                     (changed, has_new_epoch) = (true, true);

@@ -388,7 +388,9 @@ impl ReplicatedLog {
             LogMessage::Stored { epoch } => self.handle_store_confirmation(from, &epoch),
             LogMessage::Offer { state } => self.handle_offer(*state),
             LogMessage::RequestDecided { epoch, from: index } => self.respond_with_decided(from, &epoch, index),
-            LogMessage::Decided { epoch, from: index, entries } => self.apply_received_entries(&epoch, index, entries),
+            LogMessage::Decided { epoch, from: index, entries } => {
+                self.apply_received_entries(from, &epoch, index, entries)
+            }
             // The controller handles these messages, because only it has the information that they need.
             LogMessage::Join(_) | LogMessage::Diverged { .. } | LogMessage::Resigned { .. } => {}
         }

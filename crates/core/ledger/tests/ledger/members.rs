@@ -96,6 +96,17 @@ fn decided_entries_are_applied_in_order_and_once() {
     assert!(matches!(&sent[..], [LogMessage::RequestDecided { from: Index(5), .. }]), "{sent:?}");
 }
 
+/// Harm: a node gets only one response for each heartbeat, or duplicate responses start ever more requests.
+#[test]
+fn a_full_response_causes_one_request_for_more() {
+    let mut log = learner_log();
+    let full = LogMessage::Decided { epoch: epoch(1), from: Index(4), entries: vec![Entry::Noop; 32] };
+    log.handle(&node_name(1), full.clone());
+    log.handle(&node_name(2), full);
+    let sent = sent_messages(&mut log);
+    assert!(matches!(&sent[..], [LogMessage::RequestDecided { from: Index(36), .. }]), "{sent:?}");
+}
+
 #[test]
 fn an_invited_learner_votes_only_after_the_new_epoch_is_offered() {
     let mut log = learner_log();

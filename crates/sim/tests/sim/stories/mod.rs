@@ -28,6 +28,7 @@ mod idle_cost;
 mod idle_shortcut;
 mod incidents;
 mod large;
+mod learners;
 mod lone_node_table;
 mod lone_start;
 mod lying_fence_device;
