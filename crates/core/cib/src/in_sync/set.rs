@@ -122,7 +122,9 @@ impl InSyncSet {
     /// A node without a stamp stays unreported. It may have been the last primary, so the stamps of the others cannot replace
     /// its own.
     pub fn report(&mut self, node: &NodeName, stamp: Option<DataStamp>) -> bool {
-        let Some(stamp) = stamp.filter(|stamp| self.is_recovering || stamp.lineage == self.lineage) else {
+        // A node whose promotion was forced may have restarted before it could store a stamp of the new lineage.
+        let accepts_any_lineage = self.is_recovering || (self.is_forced && self.primary.as_ref() == Some(node));
+        let Some(stamp) = stamp.filter(|stamp| accepts_any_lineage || stamp.lineage == self.lineage) else {
             return false;
         };
         if !self.unreported.remove(node) {

@@ -124,6 +124,23 @@ fn a_forced_promotion_begins_a_new_lineage() {
     cluster.apply_ok(Cluster::assign(DATABASE, "b"));
 }
 
+/// Harm: the chosen node restarts before it has stored its new stamp, and the database never starts. Or data of the abandoned
+/// lineage counts on another node, or after the new primary has found a replica.
+#[test]
+fn only_a_forced_primary_may_report_a_stamp_of_the_old_lineage() {
+    let (a, b) = (NodeName::new("a"), NodeName::new("b"));
+    let old_stamp = Some(DataStamp { lineage: 1, revision: 5, is_alone: false });
+    let mut set = InSyncSet::default();
+    set.force(&a, 2);
+    set.unreported.extend([a.clone(), b.clone()]);
+    assert!(!set.report(&a, None) && !set.report(&b, old_stamp));
+    assert!(set.report(&a, old_stamp) && set.is_led_by(&a) && set.stamp().lineage == 2);
+
+    assert!(set.change(&a, set.revision, &Invite(b)));
+    set.unreported.insert(a.clone());
+    assert!(!set.report(&a, old_stamp));
+}
+
 /// Harm: a later release misreads its log or its state, and promotes a node that lacks acknowledged writes.
 #[test]
 fn the_stored_entries_yield_the_stored_state() {
