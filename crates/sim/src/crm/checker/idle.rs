@@ -105,7 +105,8 @@ impl JournalChecker {
             // A colocation follows the planned placement of the other resource, even if an order keeps that resource
             // from starting.
             let is_placed = !nodes.is_empty() || !self.design.is_enabled(head);
-            let is_apart = score == Score::Always && is_placed && !nodes.contains(&node);
+            let is_there = nodes.contains(&node) || self.is_held_by_interleaving(head, with.role, node);
+            let is_apart = score == Score::Always && is_placed && !is_there;
             let is_together = score == Score::Never && nodes.contains(&node);
             if is_apart || is_together {
                 return violation(ViolationKind::Misplaced, &format!("violates its colocation with {}", with.unit));
@@ -125,6 +126,19 @@ impl JournalChecker {
         }
         let edge = state.broken_edges.iter().find(|edge| self.edges.contains(edge))?;
         violation(ViolationKind::NotRestarted, &format!("was not restarted after {}", edge.first.0))
+    }
+
+    /// Returns true if an instance of a clone may be placed on the node, but lacks its predecessor there.
+    fn is_held_by_interleaving(&self, name: &str, role: Role, node: usize) -> bool {
+        let vertex = (name.to_owned(), role);
+        let is_local_order =
+            |edge: &&super::OrderEdge| edge.then == vertex && edge.kind == OrderKind::Mandatory && edge.same_node;
+        let is_unmet = |edge| !self.predecessors(edge, node).any(|(_, state)| state.phase == InstancePhase::Up);
+        let is_clone = self.design.primitive(name).is_some_and(|(unit, _)| unit.clone.is_some());
+        role == Role::Started
+            && is_clone
+            && self.design.permits_on_node(name, node)
+            && self.edges.iter().filter(is_local_order).any(is_unmet)
     }
 
     /// Returns true if the primitive may be started on the node, apart from its orders and colocations.

@@ -181,6 +181,7 @@ const AS_DRAWN: &[(u64, &str)] = &[
     (3_667_681_936, "after a blackout, a dependent does not wait for a group whose last member is disabled"),
     (3_653_877_263, "the checker expects a stop to wait for a start whose predecessor is waiting for that stop"),
     (3_653_878_314, "the checker finds no cause for a move that follows the retry of a failed promotion"),
+    (3_768_672_464, "the checker does not know that a colocation follows an instance that an order holds back"),
 ];
 
 const WITH_LOST_SCORES: &[(u64, &str)] = &[
