@@ -83,6 +83,8 @@ impl LostWriteChecker {
             } else if site.servers[latest.node].log.get(index) != Some(&write) {
                 reporter.report(format!("{name} acknowledges a write that its successor {successor} lacks"));
             }
+            // The members that a deposed primary knows owe nothing to the writes of its successor.
+            return;
         }
 
         // A member that lacks a write is harmful only if the primary then fails, which random faults rarely achieve in time.
