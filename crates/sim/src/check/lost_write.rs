@@ -83,7 +83,7 @@ impl LostWriteChecker {
             } else if site.servers[latest.node].log.get(index) != Some(&write) {
                 reporter.report(format!("{name} acknowledges a write that its successor {successor} lacks"));
             }
-            // The members that a deposed primary knows owe nothing to the writes of its successor.
+            // A deposed primary has an outdated set, whose members may lack the writes of its successor.
             return;
         }
 

@@ -65,7 +65,7 @@ pub(crate) struct Lease {
     last_change_at: Timestamp,
     /// The resources that the previous daemon left running.
     inherited_resources: Vec<StartedResource>,
-    /// The virtual IPs among them that this daemon has not withdrawn.
+    /// The virtual IPs in `inherited_resources` that this daemon has not withdrawn.
     inherited_addresses: BTreeSet<ResourceId>,
     /// The end of the previous daemon's lease. Until then, the address gate may stay open for the resources that it
     /// left running.
